@@ -61,7 +61,7 @@ export * as Node from "./node/Node.ts"
 /** The admin API and its typed client. */
 export * as AdminApi from "./platform/api/AdminApi.ts"
 /** The replicated catalog of deployed functions. */
-export * as Catalog from "./platform/catalog/Catalog.ts"
+export * as Catalog from "./platform/catalog/PublicCatalog.ts"
 /** A node's configuration. */
 export * as NodeConfig from "./platform/config/NodeConfig.ts"
 /** Typed background jobs. */

@@ -11,9 +11,6 @@ import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
 import * as Shoal from "../src/index.ts"
-import { ClusterActor } from "../src/library/cluster/ClusterActor.ts"
-import * as Peers from "../src/library/peers/Peers.ts"
-import { CatalogNode } from "../src/platform/catalog/CatalogNode.ts"
 import * as Deploying from "../src/platform/deploy/index.ts"
 import { Triggers } from "../src/sdk/effect/Triggers.ts"
 import * as Testing from "../src/testing/index.ts"
@@ -59,18 +56,10 @@ const roles = Layer.provideMerge(Shoal.Roles.layer, member)
 const onManager = { needs: [ClusterManager], source: roles } as const
 const leader = Layer.provideMerge(Leader.layer({ settle: 0 }), member)
 const isMaster = ClusterManager.use(({ masterCall }) => masterCall(() => Effect.void, { within: "1 minute" }))
-const hasView = ClusterManager.use(({ view }) => Effect.map(view, ({ self }) => assert.strictEqual(self, "a")))
 const leads = Leader.run("work", Effect.fail("led")).pipe(
   Effect.flip,
   Effect.map((error) => assert.strictEqual(error, "led"))
 )
-
-const peers = Layer.unwrap(Effect.map(
-  Membership.use(({ self }) => self),
-  ({ bootId, id }) => Peers.layer({ id, bootId, label: "shoal", epoch: Effect.succeed(0) })
-))
-const managerNeeds = Layer.provideMerge(Layer.merge(peers, Shoal.Store.layerMemory), member)
-const manager = Shoal.ClusterManager.layer({ joining: false })
 
 const dataDir = Effect.acquireRelease(
   Effect.sync(() => Fs.mkdtempSync(Path.join(tmpdir(), "shoal-layers-"))),
@@ -108,23 +97,6 @@ const functions = Layer.provide(
 )
 
 const cases: Record<string, Effect.Effect<void, never, Scope.Scope>> = {
-  "Catalog.layer": check(Catalog.layer, {
-    needs: [CatalogNode, ClusterManager],
-    provides: [Catalog.Catalog],
-    source: Layer.merge(roles, Layer.mock(CatalogNode, { recordStore: { feed: {} } } as never))
-  }),
-  "ClusterManager.layer": check(manager, {
-    needs: [Membership, Peers.Peers, Store],
-    provides: [ClusterManager, ClusterActor, Handover.Handover, Roles],
-    source: managerNeeds,
-    use: hasView
-  }),
-  "ClusterManager.layerActor": check(Shoal.ClusterManager.layerActor, {
-    needs: [ClusterActor],
-    provides: [ClusterManager],
-    source: Layer.provide(manager, managerNeeds),
-    use: hasView
-  }),
   "FairScheduler.layer": check(Shoal.FairScheduler.layer, { ...nothing, provides: [] }),
   "Handover.layer": check(Handover.layer, {
     ...onManager,

@@ -76,20 +76,9 @@ describe("The package", () => {
     assert.deepStrictEqual(surface.undocumented(), [])
   })
 
-  it("exports nothing internal, except what earlier releases exported", () => {
-    // Do not add to this list. Move an internal export to a module that no index exports.
-    assert.deepStrictEqual(surface.leaked(), [
-      "shoal.Catalog.layer",
-      "shoal.ClusterManager.layer",
-      "shoal.ClusterManager.layerActor",
-      "shoal.Codec.isValid",
-      "shoal.Handover.current",
-      "shoal.NodeTransport.make",
-      "shoal.NodeTransport.openFailure",
-      "shoal.Packet.parts",
-      "shoal/testing.Latency.draw",
-      "shoal/testing.SimNet.Host"
-    ])
+  it("exports nothing internal", () => {
+    // Move an internal export to a module that no index exports.
+    assert.deepStrictEqual(surface.leaked(), [])
   })
 
   it("lets projects that emit declarations export its layers without annotations", async () => {

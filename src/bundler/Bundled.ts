@@ -47,8 +47,8 @@ export interface Options {
   readonly runtime?: "worker" | "process" | "static" | undefined
   readonly command?: Launch["command"]
   readonly procfile?: Procfile | undefined
-  /** Runs the entry file instead of the project's start script. With `legacy`, it also starts as it did before 0.4.0. */
-  readonly start?: "entry" | "legacy" | undefined
+  /** Runs the entry file instead of the project's start script. */
+  readonly start?: "entry" | undefined
   /** The shell lines of the release command and the background processes. Set if the function has either. */
   readonly tasks?: ReadonlyArray<string> | undefined
   /** The paths that the function's volume keeps, relative to its working directory. */
@@ -115,7 +115,7 @@ export interface Bundled {
   readonly packages?: ReadonlyArray<string>
   /** The command that starts a process. Null if the function has only background processes. */
   readonly command?: string | null
-  /** Whether only nodes that run start scripts can start the function. */
+  /** Whether the function starts through a shell script instead of an entry file. */
   readonly needsScripts?: boolean
   /** Whether the project's start script runs, and does something other than run the entry file. */
   readonly overridesEntry?: boolean
@@ -140,8 +140,6 @@ export interface Bundled {
   readonly code: Uint8Array
   /** The code and its supporting files, packed for upload. Absent if `code` is all there is to upload. */
   readonly assets?: AssetPack.AssetPack
-  /** True if the function requires `assets`. False if it may work with `code` alone. */
-  readonly needsAssets?: boolean
   /** Whether an app that was assigned to the process runtime would also run in a worker thread. */
   readonly worksInWorker?: boolean
   /** Whether such an app needs a package or an add-on that cannot be bundled. */

@@ -90,19 +90,13 @@ const packCode = async (entry: string, options: Options): Promise<Bundled> => {
   if (needs.every(({ worker }) => worker === "bundle")) {
     const files = [{ path: Packer.codeName, bytes: code, executable: false }]
     return isLarge
-      ? { ...worker, needsAssets: true, assets: AssetPack.pack({ source: entry, entry: Packer.codeName, files }) }
+      ? { ...worker, assets: AssetPack.pack({ source: entry, entry: Packer.codeName, files }) }
       : worker
   }
   const packed = await Packer.packWorkerFiles(entry, bundle, options)
   const problems = needs.filter(({ worker }) => worker === "none")
     .map(({ reason }) => `${reason}, which may not work in the worker runtime`)
-  const needsAssets = isLarge || needs.some(({ worker }) => worker === "files" || worker === "none")
-  return {
-    ...worker,
-    ...packed,
-    needsAssets,
-    notices: [...packed.notices, ...problems]
-  }
+  return { ...worker, ...packed, notices: [...packed.notices, ...problems] }
 }
 
 const packFunction = async (entry: string, options: Options): Promise<Bundled> => {
@@ -276,7 +270,7 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
   const start = isDeclared && options.start === undefined ? Start.of(path, options.procfile?.get("web")) : undefined
   const inferred = async (): Promise<Bundled> => {
     const bundled = await packInferred(given, path, options, start)
-    return (isDeclared || !FileTree.isDirectory(path)) && options.start !== "legacy" ? marked(bundled) : bundled
+    return isDeclared || !FileTree.isDirectory(path) ? marked(bundled) : bundled
   }
   if (start === undefined) return inferred()
   const bundled = await packDeclared(start, path, options).then(

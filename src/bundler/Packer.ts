@@ -74,7 +74,7 @@ const describeTree = (tree: FileTree.FileTree, assets: AssetPack.AssetPack) => {
     `excluded ${listPaths([...tree.unshipped])}: too large, or a symlink that is broken or points outside the project`
   ].filter((notice) => notice !== false)
   const inputs = [...own, ...[...tree.directories].filter((folder) => !FileTree.isThirdParty(folder))]
-  return { code: new Uint8Array(0), assets, needsAssets: true, inputs, warnings: [], notices }
+  return { code: new Uint8Array(0), assets, inputs, warnings: [], notices }
 }
 
 export const packSite = (build: Frameworks.Site, options: Options): Bundled => {
@@ -267,7 +267,7 @@ export const packApp = async (app: App, options: Options) => {
   const launcher = {
     ...start,
     ...start.entry === undefined ? {} : main,
-    ...options.start === "legacy" ? {} : port,
+    ...port,
     ...start.script !== undefined && start.entry === undefined && commands ? { variables: commands.variables } : {},
     path
   }

@@ -27,7 +27,6 @@ export interface Artifact {
   /** The function's assets, if any. */
   readonly assets?: AssetPack | undefined
   /** Whether the function requires its assets in order to run. */
-  readonly needsAssets?: boolean | undefined
 }
 
 /** The bundler's output for one function. */

@@ -2,9 +2,9 @@
  * simulation both build this list, on top of membership and peer connections. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
-import * as ClusterManager from "../library/cluster/ClusterManager.ts"
 import * as MasterFailures from "../library/cluster/election/MasterFailures.ts"
 import * as Keys from "../library/cluster/keys/Keys.ts"
+import * as ManagerLayer from "../library/cluster/ManagerLayer.ts"
 import { Keyring } from "../library/membership/Keyring.ts"
 import * as PeerNetwork from "../library/peers/PeerNetwork.ts"
 import * as StateHost from "../library/replicated/StateHost.ts"
@@ -114,7 +114,7 @@ export const layer = <VolumesR, JobsA, JobsR, UpgradesE, UpgradesR, AcmeR>(
 
 const election = ({ config: { masterTimeoutMs }, reign }: Options) =>
   Layer.unwrap(Effect.map(CatalogNode.Joining, (joining) =>
-    ClusterManager.layer({
+    ManagerLayer.layer({
       joining,
       masterTimeoutMs,
       onEpoch: (epoch) => {

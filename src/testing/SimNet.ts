@@ -14,6 +14,7 @@ import type * as Socket from "effect/socket/Socket"
 import * as SeedResolver from "../library/membership/SeedResolver.ts"
 import * as Transport from "../library/membership/Transport.ts"
 import type { Address } from "../library/swim/Member.ts"
+import { SimHost } from "./SimHost.ts"
 import * as SimStream from "./SimStream.ts"
 import type { World } from "./World.ts"
 
@@ -46,21 +47,6 @@ export interface Counters {
   bytes: number
 }
 
-/** @internal One process on the network. */
-export class Host {
-  readonly ip: string
-  /** A paused host buffers incoming traffic until it resumes. */
-  state: "up" | "paused" | "down" = "up"
-  readonly datagrams = new Map<number, DatagramSocket.BackingEvents>()
-  readonly listeners = new Map<number, (stream: SimStream.Pipe, remote: Address) => void>()
-  readonly streams = new Set<SimStream.Pipe>()
-  held: Array<() => void> = []
-  nextPort = 32768
-  constructor(ip: string) {
-    this.ip = ip
-  }
-}
-
 /** A simulated network with fault injection. Give each process a `layer` or `transport` with its own IP address. */
 export class SimNet {
   readonly world: World
@@ -78,7 +64,7 @@ export class SimNet {
   /** The ports on which every host's firewall blocks new connections.
    * @internal */
   readonly closedPorts = new Map<number, "drop" | "reject">()
-  private readonly hosts = new Map<string, Host>()
+  private readonly hosts = new Map<string, SimHost>()
   private readonly cuts = new Set<string>()
   private readonly rejections = new Set<string>()
 
@@ -90,7 +76,7 @@ export class SimNet {
   /** Creates the transport for a new process at `ip`, killing any previous process there. */
   transport(ip: string): Transport.Transport["Service"] {
     this.kill(ip)
-    const host = new Host(ip)
+    const host = new SimHost(ip)
     this.hosts.set(ip, host)
 
     const connect: Transport.Dial = (to, options) => {
@@ -208,7 +194,7 @@ export class SimNet {
 
   /** Looks up a host by IP address.
    * @internal */
-  hostOf(ip: string): Host | undefined {
+  hostOf(ip: string): SimHost | undefined {
     return this.hosts.get(ip)
   }
 
@@ -221,14 +207,14 @@ export class SimNet {
 
   /** Runs a callback on a host, deferring it if the host is paused and dropping it if the host is down.
    * @internal */
-  at(host: Host, run: () => void): void {
+  at(host: SimHost, run: () => void): void {
     if (host.state === "up") run()
     else if (host.state === "paused" && host.held.length < heldLimit) host.held.push(run)
   }
 
   /** Sends one datagram.
    * @internal */
-  send(from: Host, port: number, payload: Uint8Array, to: Address): void {
+  send(from: SimHost, port: number, payload: Uint8Array, to: Address): void {
     const { conditions, counters, world } = this
     if (from.state === "down") return
     this.onSend?.(from.ip, to.host, payload, "datagram")
@@ -261,7 +247,7 @@ export class SimNet {
 
   /** Returns `wanted` if it is free, or an ephemeral port if `wanted` is 0.
    * @internal */
-  freePort(host: Host, wanted: number, used: ReadonlyMap<number, unknown>): number | undefined {
+  freePort(host: SimHost, wanted: number, used: ReadonlyMap<number, unknown>): number | undefined {
     if (wanted !== 0) return used.has(wanted) ? undefined : wanted
     while (used.has(host.nextPort)) host.nextPort++
     return host.nextPort++
@@ -278,7 +264,7 @@ const inUse = (bind: Address) =>
     cause: new Error("the simulated port is already in use")
   })
 
-const openDatagrams = Effect.fnUntraced(function*(net: SimNet, host: Host, bind: Address) {
+const openDatagrams = Effect.fnUntraced(function*(net: SimNet, host: SimHost, bind: Address) {
   const port = net.freePort(host, bind.port, host.datagrams)
   if (port === undefined) return yield* inUse(bind)
   const socket = yield* DatagramSocket.makeFromBackingSocket((events) =>
@@ -309,7 +295,7 @@ const openDatagrams = Effect.fnUntraced(function*(net: SimNet, host: Host, bind:
   return yield* Transport.fromDatagramSocket(socket, { host: host.ip, port })
 })
 
-const openListener = Effect.fnUntraced(function*(net: SimNet, host: Host, bind: Address) {
+const openListener = Effect.fnUntraced(function*(net: SimNet, host: SimHost, bind: Address) {
   const port = net.freePort(host, bind.port, host.listeners)
   if (port === undefined) return yield* inUse(bind)
   const waiting: Array<readonly [SimStream.Pipe, Address]> = []
@@ -343,7 +329,7 @@ const openListener = Effect.fnUntraced(function*(net: SimNet, host: Host, bind: 
 /** How many connections can wait to be accepted before new ones are reset. */
 const backlog = 128
 
-const dial = (net: SimNet, host: Host, to: Address, openTimeoutMs: number): Socket.Socket =>
+const dial = (net: SimNet, host: SimHost, to: Address, openTimeoutMs: number): Socket.Socket =>
   SimStream.dialed((resolve) => {
     const port = host.nextPort++
     let open = true

@@ -15,7 +15,7 @@ import * as SystemError from "../os/SystemError.ts"
 import { DefaultServer } from "../sdk/DefaultServer.ts"
 import { Host, Platform } from "../sdk/effect/Platform.ts"
 import type { Enqueue } from "../sdk/Handler.ts"
-import type { Binding, Transactional } from "../sdk/kv/Namespace.ts"
+import type { Transactional } from "../sdk/kv/Namespace.ts"
 import * as ClockLink from "./functions/ClockLink.ts"
 import { MemoryNode } from "./functions/MemoryNode.ts"
 import type { FailedStep, JobRecord, LogLine, Options, Source, StepFault, StoreFault } from "./functions/Records.ts"
@@ -47,7 +47,7 @@ export interface Harness {
   /** The same as `context.enqueue`. */
   readonly enqueue: Enqueue
   /** Opens a binding, or a namespace such as `shop/ORDERS`. */
-  readonly kv: (name: string) => Binding
+  readonly kv: (name: string) => Transactional
   /** Returns the virtual time, in milliseconds since the Unix epoch. */
   readonly now: () => number
   /** Runs everything that is due within a duration, such as `"3 days"` or a number of milliseconds. Rejects if jobs
@@ -63,6 +63,8 @@ export interface Harness {
   readonly redeliver: (id: string) => Promise<void>
   /** Makes the functions' key-value operations fail. */
   readonly failStore: (fault?: StoreFault) => void
+  /** Makes the functions' Nth write, commit or `enqueue` from now on fail as `unavailable`, and by default all later ones. */
+  readonly failStep: (step: number, fault?: StepFault) => FailedStep
   /** Ends `failStore` and `failStep`. */
   readonly restoreStore: () => void
   /** Replaces a function's instance, and optionally its code. Its running calls fail, and its data and jobs stay. */
@@ -71,13 +73,6 @@ export interface Harness {
    * to reach a real server. */
   readonly close: () => Promise<void>
   readonly [Symbol.asyncDispose]: () => Promise<void>
-}
-
-/** The result of `start`. Its namespaces also have transactions and watches, and it can stop a handler at any step. */
-export interface Started extends Harness {
-  readonly kv: (name: string) => Transactional
-  /** Makes the functions' Nth write, commit or `enqueue` from now on fail as `unavailable`, and by default all later ones. */
-  readonly failStep: (step: number, fault?: StepFault) => FailedStep
 }
 
 /** The methods of `Harness`, as effects. For time, data and jobs, use `TestClock`, `KvNamespace` and `Job`. */
@@ -92,11 +87,11 @@ export class TestFunctions extends Context.Service<TestFunctions, {
   readonly restart: (name: string, handler?: object) => Effect.Effect<void, StartError>
 }>()("shoal/testing/TestFunctions") {}
 
-const StepFaults = Context.Reference<Started["failStep"] | undefined>("shoal/testing/StepFaults", {
+const StepFaults = Context.Reference<Harness["failStep"] | undefined>("shoal/testing/StepFaults", {
   defaultValue: () => undefined
 })
 
-/** The `failStep` of `Started`, as an effect. It needs the functions of `layer`. */
+/** The `failStep` of `Harness`, as an effect. It needs the functions of `layer`. */
 export const failStep = (step: number, fault?: StepFault): Effect.Effect<FailedStep, never, TestFunctions> =>
   StepFaults.use((fail) =>
     fail === undefined
@@ -115,7 +110,7 @@ const select = <A extends object>(all: ReadonlyArray<A>, filter: Partial<A> = {}
 const isListed = ({ isCancelled }: JobRecord, filter: Partial<JobRecord>): boolean =>
   isCancelled === filter.isCancelled || filter.id !== undefined
 
-const toHarness = (node: MemoryNode): Started => {
+const toHarness = (node: MemoryNode): Harness => {
   const { gateway: { queue }, store, timeline } = node
   const { enqueue, kv, server } = node.platformOf()
   return {
@@ -164,7 +159,7 @@ const toService = (harness: Harness): TestFunctions["Service"] => ({
  * const functions = await TestFunctions.start({ hello: { handler: () => new Response("Hello") } })
  * const response = await functions.fetch("hello")
  * await functions.close() */
-export const start = async (source: Source, options: Options = {}): Promise<Started> => {
+export const start = async (source: Source, options: Options = {}): Promise<Harness> => {
   try {
     const setup = { now: toMillis(options.now ?? "2030-01-01T00:00:00Z"), services: Context.empty() }
     return toHarness(await MemoryNode.start(source, options, setup))

@@ -10,6 +10,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as NodeCipher from "../../src/library/member/NodeCipher.ts"
 import * as NodeTransport from "../../src/library/member/NodeTransport.ts"
+import * as SocketTransport from "../../src/library/member/SocketTransport.ts"
 import * as Broadcast from "../../src/library/membership/Broadcast.ts"
 import * as ClusterKey from "../../src/library/membership/ClusterKey.ts"
 import * as Keyring from "../../src/library/membership/Keyring.ts"
@@ -110,7 +111,7 @@ const sealed = Effect.gen(function*() {
   const made = yield* Keyring.make({ given, saved: undefined, save: () => Effect.void })
   if (made === undefined) return NodeTransport.layer
   const { keyring } = made
-  const transport = NodeTransport.make(Tcp.secured({ ring: keyring.ring, onRefused: () => {} }))
+  const transport = SocketTransport.make(Tcp.secured({ ring: keyring.ring, onRefused: () => {} }))
   return Layer.merge(Layer.succeed(Transport, transport), Layer.succeed(Keyring.Keyring, keyring))
 }).pipe(Effect.provide(NodeCipher.layer))
 

@@ -45,7 +45,7 @@ describe("ProjectFiles", () => {
         "package.json"
       ])
       const worker = yield* Bundler.bundle(Path.join(folder, "functions/site.ts"), { runtime: "worker" })
-      assert.isTrue(bundled.worksInWorker && worker.needsAssets)
+      assert.isTrue(bundled.worksInWorker)
       Fs.rmSync(folder, { recursive: true })
       for (const each of [bundled, worker]) {
         assert.deepStrictEqual(yield* Project.run(each), ["page", "home", 2, "footer"])
@@ -243,7 +243,6 @@ export const { version } = require("../package.json")
       })
       const bundled = yield* Bundler.bundle(folder)
       const worker = yield* Bundler.bundle(folder, { runtime: "worker" })
-      assert.isFalse(worker.needsAssets, "only packages ask for files")
       for (const each of [bundled, worker]) assert.deepStrictEqual(yield* Project.run(each), ["p {}", "2.0.0", true])
     }).pipe(Effect.scoped))
 
@@ -288,7 +287,6 @@ module.exports.data = () => fs.readFileSync(path.join(folder, "a.dat"), "utf8")
       }
       const folder = yield* Project.of(files)
       const bundled = yield* Bundler.bundle(folder)
-      assert.isTrue(bundled.needsAssets)
       assert.deepStrictEqual(Project.indexOf(bundled).platforms, ["darwin-arm64"])
       assert.deepStrictEqual(yield* Project.run(bundled), ["inner addon.node", "outer plain"])
       const both = yield* Bundler.bundle(folder, { external: ["plain"], runtime: "worker" })

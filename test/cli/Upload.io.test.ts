@@ -41,7 +41,7 @@ const withNode = <A, E>(
     ({ server }) => Effect.sync(() => server.close())
   )
 
-const old = [409, {
+const refusal = [409, {
   component: "admin",
   reason: "not-ready",
   retryable: true,
@@ -53,8 +53,11 @@ describe("Upload", () => {
     withNode([200, { missing: ["bb"] }], (server, asked) =>
       Effect.gen(function*() {
         const progress: Array<string> = []
-        const result = yield* Upload.upload(server, { code, assets, needsAssets: true }, (sent, total) =>
-          progress.push(`${sent}/${total}`))
+        const result = yield* Upload.upload(
+          server,
+          { code, assets },
+          (sent, total) => progress.push(`${sent}/${total}`)
+        )
         assert.deepStrictEqual(result, { code: assets.index, uploaded: 6 })
         assert.deepStrictEqual(progress, ["0/6", "6/6"])
         assert.deepStrictEqual(asked, [
@@ -64,27 +67,21 @@ describe("Upload", () => {
       })).pipe(Effect.provideService(Session, Sessions.make().session)))
 
   it.live("uploads nothing for a function without assets", () =>
-    withNode(old, (server, asked) =>
+    withNode(refusal, (server, asked) =>
       Effect.gen(function*() {
         assert.strictEqual((yield* Upload.upload(server, { code })).code, code)
         assert.deepStrictEqual(asked, [])
       })).pipe(Effect.provideService(Session, Sessions.make().session)))
 
-  it.live("skips optional assets with a warning if the node does not support them", () =>
+  it.live("fails if the node refuses the assets", () =>
     Effect.gen(function*() {
-      const { printed, session } = Sessions.make()
-      const sent = (answer: readonly [number, unknown], needsAssets: boolean) =>
-        withNode(answer, (server) => Upload.upload(server, { code, assets, needsAssets })).pipe(
-          Effect.provideService(Session, session)
-        )
-      assert.strictEqual((yield* sent(old, false)).code, code)
-      assert.match(
-        printed.stderr,
-        /^shoal: deployed without 2 files that the function's dependencies may need: n2 cannot run functions\n$/
-      )
-      assert.strictEqual((yield* sent([404, {}], false)).code, code)
-      assert.strictEqual((yield* Effect.flip(sent(old, true))).message, "n2 cannot run functions")
-      assert.match((yield* Effect.flip(sent([404, {}], true))).message, /upgrade the node and deploy again/)
-      assert.match((yield* Effect.flip(sent([500, {}], false))).message, /POST \/system\/files returned 500/)
-    }))
+      const failure = (answer: readonly [number, unknown]) =>
+        Effect.flip(withNode(answer, (server) => Upload.upload(server, { code, assets })))
+      assert.include((yield* failure(refusal)).message, "n2 cannot run functions")
+      assert.include((yield* failure([500, {}])).message, "POST /system/files returned 500")
+
+      const tooOld = yield* failure([404, { component: "admin", reason: "not-found" }])
+      assert.strictEqual(tooOld.reason, "unsupported")
+      assert.match(tooOld.message, /is too old for this command: it has no POST \/system\/files$/)
+    }).pipe(Effect.provideService(Session, Sessions.make().session)))
 })

@@ -7,7 +7,7 @@ import * as Result from "effect/Result"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
 import * as NodeCipher from "../../src/library/member/NodeCipher.ts"
-import * as NodeTransport from "../../src/library/member/NodeTransport.ts"
+import * as SocketTransport from "../../src/library/member/SocketTransport.ts"
 import * as ClusterKey from "../../src/library/membership/ClusterKey.ts"
 import * as Keyring from "../../src/library/membership/Keyring.ts"
 import * as Membership from "../../src/library/membership/Membership.ts"
@@ -31,7 +31,7 @@ const member = Effect.fnUntraced(function*(
   const membership = Membership.layer({ name, bind: "127.0.0.1:0", join, profile: "local" })
   const context = yield* Layer.build(
     Layer.fresh(membership).pipe(
-      Layer.provide(Layer.succeed(Transport, NodeTransport.make(tcp))),
+      Layer.provide(Layer.succeed(Transport, SocketTransport.make(tcp))),
       Layer.provide(Layer.succeed(Keyring.Keyring, keyring))
     )
   )

@@ -111,10 +111,10 @@ export class Printer {
     return convert(first, second)
   }
 
-  /** Lists the members of a referenced interface, also inside `Omit` or `Added`. Returns undefined for other types. */
+  /** Lists the members of a referenced interface, also inside `Omit`. Returns undefined for other types. */
   #membersOf(reference: Node, scope: Scope): ReadonlyArray<Member> | undefined {
     const [base, keys] = argumentsOf(reference)
-    if (base !== undefined && /^(?:Added|Omit)</.test(this.#source(reference, scope))) {
+    if (base !== undefined && this.#source(reference, scope).startsWith("Omit<")) {
       return this.#membersOf(base, scope)?.filter(({ name }) => !this.#source(keys, scope).includes(`"${name}"`))
     }
     const place = this.#surface.referent(scope.file, reference)

@@ -156,6 +156,5 @@ export const pack = async (directory: string, request: Request, options: Options
   entry: Path.join(directory, "function.json"),
   style: "framework",
   code: new Uint8Array(0),
-  needsAssets: true,
   warnings: []
 })

@@ -11,9 +11,8 @@ import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import { CommandError } from "../Failure.ts"
 import * as Client from "./Client.ts"
 
-/** Whether an error comes from an admin domain. Nodes before 0.6.0 say so only in the message. */
-export const isSourceOf = ({ cause, message = "" }: Client.PlatformError): boolean =>
-  cause === undefined ? message.startsWith("the admin domain") : cause === "admin-domain"
+/** Whether an error comes from an admin domain. */
+export const isSourceOf = ({ cause }: Client.PlatformError): boolean => cause === "admin-domain"
 
 /** Whether `server` is an admin domain. If it cannot be reached, the caller's next request reports why. */
 export const is = (server: URL): Effect.Effect<boolean> =>

@@ -212,8 +212,19 @@ export const failure = (
   })
 }
 
+const isUnknownRoute = ({ component, reason }: PlatformError): boolean =>
+  component === "admin" && reason === "not-found"
+
 const toResponseError = (server: URL, request: Request, reply: BufferedResponse): CommandError => {
   const error = platformError(reply.body)
+  if (Option.exists(error, isUnknownRoute)) {
+    return new CommandError({
+      reason: "unsupported",
+      message: `the node at ${server.origin} is too old for this command: it has no ${request.method} ${request.path}`,
+      remedy:
+        "Upgrade the cluster, or choose a newer node with --server URL; `shoal members` shows each node's version."
+    })
+  }
   if (Option.isSome(error)) return failure(error.value, reply.body)
   if (reply.status === 413) {
     return new CommandError({

@@ -28,7 +28,7 @@ export type Machine = typeof Machine.Type
 
 const Context = Schema.Struct({
   name: Schema.String,
-  /** The origin of the cluster's admin API, or the first machine as an `ssh://` URL, which 0.3.0 refuses to use. */
+  /** The origin of the cluster's admin API, or the first machine as an `ssh://` URL. */
   server: Schema.String,
   token: Schema.String.check(Schema.isPattern(/^[\w-]{1,100}$/)),
   machines: Schema.optionalKey(Schema.Array(Machine))
@@ -99,8 +99,8 @@ export const writeFile = Effect.fnUntraced(function*(name: string, text: string)
 
 export const write = (contexts: Contexts) => writeFile(fileName, `${Formatter.formatJson(contexts, { space: 2 })}\n`)
 
-/** Returns the machines through which a context connects over SSH, if any. When 0.3.0 rewrites the file, it drops the
- * list, and only the machine in `server` remains. */
+/** Returns the machines through which a context connects over SSH, if any. A saved context may lack the
+ * list, and name its only machine in `server`. */
 export const machinesOf = ({ machines, server }: Context): ReadonlyArray<Machine> => {
   const destination = /:\d+$/.test(server) ? server : server.slice("ssh://".length)
   const isSsh = server.startsWith("ssh://") && isDestination(destination)

@@ -26,8 +26,8 @@ interface Request {
   readonly onRead?: (bytes: number) => void
 }
 
-/** The launcher of 0.8.0 cannot export, and would replay migrations. For such a version, the first line of the input
- * replaces it in the command's private copy of the app. */
+/** A deployed version whose plan has no `revision` has a launcher that cannot export, and would replay migrations. The
+ * first line of the input replaces that launcher in the command's private copy of the app. */
 const prelude = `IFS= read -r code && { grep -q '^{"revision":' ${planFile} || ` +
   `{ rm -f ${Config.launcherFile} && printf %b "$code" >${Config.launcherFile}; }; }`
 

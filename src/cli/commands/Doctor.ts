@@ -16,11 +16,6 @@ import * as Inspect from "./Inspect.ts"
 
 const Checkup = pick(Schemas.Checkup, "node", "nodes", "findings")
 
-const tooOld = new CommandError({
-  message: "this node's version of Shoal does not support `shoal doctor`",
-  remedy: "Choose a newer node with --server URL; `shoal members` shows each node's version."
-})
-
 export const render = ({ findings, node, nodes }: typeof Checkup.Type, style: Table.Style): string => {
   const width = Math.max(...findings.map(({ check }) => check.length))
   const lines = findings.flatMap(({ check, isWell, remedy, text }) => {
@@ -45,9 +40,7 @@ export const render = ({ findings, node, nodes }: typeof Checkup.Type, style: Ta
 
 const examine = Effect.fnUntraced(function*(flags: Inspect.Flags) {
   const server = yield* AdminClient.server(flags)
-  const { json, read } = yield* AdminClient.send(server, "GET /system/doctor", { timeout: "1 minute" }).pipe(
-    Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? tooOld : error)
-  )
+  const { json, read } = yield* AdminClient.send(server, "GET /system/doctor", { timeout: "1 minute" })
   const session = yield* Session
   const checkup = yield* read(Checkup)
   const machines = session.tunnel?.machines

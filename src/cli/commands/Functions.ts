@@ -18,7 +18,6 @@ interface Flags extends Inspect.Flags, ProjectOption.Flags {
   readonly filter: string | undefined
 }
 
-/** The list is sorted and filtered on the client, so that both also work with older nodes. */
 const list = Effect.fnUntraced(function*({ filter, sort = "name", ...flags }: Flags) {
   if (!ActivityOrder.isKey(sort)) return yield* usage(`--sort must be one of ${ActivityOrder.keys.join(", ")}`)
   const owner = yield* ProjectOption.resolve(flags)
@@ -45,18 +44,13 @@ const show = Effect.fnUntraced(function*(flags: Flags, given: string) {
   const name = owner === undefined ? given : ProjectNames.qualify(owner, given)
   const server = yield* AdminClient.server(flags)
   const { json, read } = yield* AdminClient.send(server, "GET /system/functions/:name", { params: { name } })
-  // Nodes older than 0.7.0 lack this route.
-  const history = yield* AdminClient.send(server, "GET /system/functions/:name/activity", { params: { name } }).pipe(
-    Effect.catchIf(({ answer }) => answer?.["reason"] === "not-found", () => Effect.undefined)
-  )
+  const history = yield* AdminClient.send(server, "GET /system/functions/:name/activity", { params: { name } })
   if (flags.json) {
-    return yield* Inspect.printJson(Predicate.isObject(json) ? { ...json, activity: history?.json } : json)
+    return yield* Inspect.printJson(Predicate.isObject(json) ? { ...json, activity: history.json } : json)
   }
   const style = Inspect.style(yield* Session)
   const load = Report.load(yield* read(Report.Load), style)
-  const activity = history === undefined
-    ? ""
-    : ActivityReport.history(yield* history.read(ActivityReport.History), style)
+  const activity = ActivityReport.history(yield* history.read(ActivityReport.History), style)
   yield* Inspect.report(flags, json, `${load}\n\n${activity}`.trim())
 })
 

@@ -39,11 +39,11 @@ export const show = Effect.fnUntraced(function*<R extends Route, A, I>(
   yield* report(flags, json, flags.json ? "" : render(yield* read<A, I>(options.reads), style(yield* Session)))
 })
 
-/** Lists the members. Filters are applied on the client, because nodes older than 0.3.0 ignore them. */
+/** Lists the members that match the filters. */
 export const members = Effect.fnUntraced(function*(flags: Flags & MemberFilter.Filters) {
   const matches = yield* Effect.mapError(Effect.fromResult(MemberFilter.parse(flags)), usage)
   const { json, read } = yield* AdminClient.send(yield* AdminClient.server(flags), "GET /system/members", {})
-  const select = (all: ReadonlyArray<Report.Member>) => all.filter((member) => matches(member, Report.tagsOf(member)))
+  const select = (all: ReadonlyArray<Report.Member>) => all.filter((member) => matches(member, member.tags ?? {}))
   const table = flags.json ? "" : Report.members(select(yield* read(Report.Members)), style(yield* Session))
   yield* report(flags, Schema.is(Report.Members)(json) ? select(json) : json, table)
 })

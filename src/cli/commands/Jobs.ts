@@ -161,9 +161,8 @@ const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name:
     return yield* new UsageError({ message: `--all: "${name}" is not a function name` })
   }
   const session = yield* Session
-  const { filter, route, selects } = actions[action]
-  const changeOne = Effect.fnUntraced(function*({ held, id }: JobSchemas.Job) {
-    if (selects === "held" && held !== true) return 0 // Nodes on 0.3.0 ignore the filter.
+  const { filter, route } = actions[action]
+  const changeOne = Effect.fnUntraced(function*({ id }: JobSchemas.Job) {
     const request = AdminRequest.make(route, { params: { id } })
     const reply = yield* Client.call(server, request)
     if (reply.status === 409) return 0 // The job's state changed after it was listed.

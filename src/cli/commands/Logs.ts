@@ -29,7 +29,7 @@ export interface LogsFlags extends Flags, ProjectOption.Flags {
 export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
   const session = yield* Session
   const owner = yield* ProjectOption.resolve(flags)
-  const server = yield* owner === undefined ? AdminClient.server(flags) : ProjectOption.connect(flags)
+  const server = yield* AdminClient.server(flags)
   if (flags.name !== undefined) yield* Versions.checkName(flags.name)
   const name = owner === undefined || flags.name === undefined ? flags.name : ProjectNames.qualify(owner, flags.name)
   const query = { ...yield* queryOf({ ...flags, name }), project: owner?.name, preview: owner?.preview }
@@ -40,8 +40,6 @@ export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
     server,
     query,
     onEvent: (event, json) => {
-      // A node older than 0.5.0 has no request log, and sends its other lines instead.
-      if (query.requests && event.event === "line" && event.request === undefined) return Effect.void
       isEmpty = false
       return session.print(`${flags.json ? json : LogText.render(event, style)}\n`)
     },

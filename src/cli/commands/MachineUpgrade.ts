@@ -3,6 +3,7 @@
  * Only root can write to the release source, so no token can choose the code that nodes run. Until the upgrade is
  * finalized, the service keeps naming the previous release, because a rollback returns to it. */
 import * as Effect from "effect/Effect"
+import * as Floor from "../../library/cluster/state/Floor.ts"
 import * as NodeCipher from "../../library/member/NodeCipher.ts"
 import * as Schemas from "../../platform/api/Schemas.ts"
 import * as UpgradeText from "../../platform/api/UpgradeText.ts"
@@ -130,6 +131,28 @@ const install = Effect.fnUntraced(function*(flags: Flags, { fleet, targets }: Fo
   yield* Rolling.run(fleet, changes)
 })
 
+/** Fails unless a cluster with the `running` releases can upgrade to `version` while it serves. */
+const checkReleases = (running: ReadonlyArray<string>, version: string): Effect.Effect<void, CommandError> => {
+  const newer = running.find((each) => isNewer(each, version))
+  if (newer !== undefined) {
+    const remedy = "Install a newer CLI. To roll back an upgrade that is not finalized, run `shoal upgrade abort`."
+    return Effect.fail(new CommandError({ message: `the cluster runs ${newer}, but this CLI is ${version}`, remedy }))
+  }
+
+  // A custom release name says nothing about the version of Shoal.
+  const tooOld = running.find((each) => /^\d+\.\d+\.\d+/.test(each) && Floor.isTooOld(each))
+  if (tooOld === undefined) return Effect.void
+  return Effect.fail(
+    new CommandError({
+      reason: "unsupported",
+      message:
+        `the cluster runs ${tooOld}, but a live upgrade to ${version} needs ${Floor.release}; nothing was changed`,
+      remedy: `Either ${Floor.steps}. Or, to avoid downtime, first run \`shoal machine upgrade --finalize\` with ` +
+        `the CLI of Shoal ${Floor.release}.`
+    })
+  )
+}
+
 export const upgrade = Effect.fn("MachineUpgrade.upgrade")(
   function*(flags: Flags) {
     const nodeVersion = yield* NodeJs.wanted(flags)
@@ -137,11 +160,7 @@ export const upgrade = Effect.fn("MachineUpgrade.upgrade")(
     const { version } = release
     const found = yield* Cluster.step(flags, "inspect the machines", Rolling.inspect(flags))
     const running = found.cluster.found.members.flatMap((each) => each.status === "alive" && each.release || [])
-    const newer = running.find((each) => isNewer(each, version))
-    if (newer !== undefined) {
-      const remedy = "Install a newer CLI. To roll back an upgrade that is not finalized, run `shoal upgrade abort`."
-      return yield* new CommandError({ message: `the cluster runs ${newer}, but this CLI is ${version}`, remedy })
-    }
+    yield* checkReleases(running, version)
     const from = running.find((each) => each !== version)
     const before = yield* readStatus(found)
     const isRunning = isUpgrading(before)

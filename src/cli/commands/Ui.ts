@@ -7,7 +7,6 @@ import * as Schemas from "../../platform/api/Schemas.ts"
 import * as TokenText from "../../platform/tokens/TokenText.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { pick } from "../client/Responses.ts"
-import { CommandError } from "../Failure.ts"
 import * as Table from "../output/Table.ts"
 import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
@@ -38,18 +37,11 @@ const openBrowser = (url: URL, env: Env): Effect.Effect<boolean> => {
 
 const TokenResponse = pick(Schemas.PageToken, "token")
 
-const noDashboard = new CommandError({
-  message: "this node's version of Shoal has no dashboard",
-  remedy: "Choose a newer node with --server URL; `shoal members` shows each node's version."
-})
-
 export const ui = Effect.fn("Ui.ui")(function*(flags: Inspect.Flags & { readonly noOpen: boolean }) {
   const session = yield* Session
   const { env, print } = session
   const server = yield* AdminClient.server(flags)
-  const { token } = yield* AdminClient.call(server, "POST /system/token", { reads: TokenResponse }).pipe(
-    Effect.mapError((error) => error.answer?.["reason"] === "not-found" ? noDashboard : error)
-  )
+  const { token } = yield* AdminClient.call(server, "POST /system/token", { reads: TokenResponse })
   const url = new URL("/ui", server)
   const opened = !flags.noOpen && (yield* openBrowser(url, env))
   // The URL of a tunnel only works while this command runs.

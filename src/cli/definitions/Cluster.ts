@@ -43,24 +43,19 @@ export const ui = Command.make("ui", {
   Command.withDescription("Open the dashboard in a browser and print its login token")
 )
 
-const makeUpgrade = (name: "upgrade" | "release") =>
-  Command.make(name, {
-    action: optionalArgument(
-      "action",
-      "status, apply, promote, pause, resume, abort, retry or finalize (default: status)"
-    ),
-    version: optionalArgument("version", "Version to install; defaults to the latest allowed by the release policy"),
-    follow: Flag.withAlias(toggle("follow", "Print progress until the upgrade finishes"), "f"),
-    accept,
-    ...client
-  }, (flags) => runClient(flags, () => import("../commands/Upgrade.ts"), (_) => _.upgrade(flags)))
-
-export const upgrade = makeUpgrade("upgrade").pipe(
+export const upgrade = Command.make("upgrade", {
+  action: optionalArgument(
+    "action",
+    "status, apply, promote, pause, resume, abort, retry or finalize (default: status)"
+  ),
+  version: optionalArgument("version", "Version to install; defaults to the latest allowed by the release policy"),
+  follow: Flag.withAlias(toggle("follow", "Print progress until the upgrade finishes"), "f"),
+  accept,
+  ...client
+}, (flags) => runClient(flags, () => import("../commands/Upgrade.ts"), (_) => _.upgrade(flags))).pipe(
   Command.withDescription("Upgrade the cluster to a newer version of Shoal"),
   Command.withExamples([{ command: "shoal upgrade status -f" }, { command: "shoal upgrade apply" }])
 )
-
-export const release = makeUpgrade("release").pipe(Command.withDescription("Alias for `shoal upgrade`"))
 
 const archive = {
   file: Argument.String("file").pipe(Argument.withDescription("Path to the backup file (a tar archive)")),

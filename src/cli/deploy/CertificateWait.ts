@@ -21,7 +21,7 @@ export const forUrls = Effect.fnUntraced(function*(server: URL, urls: ReadonlyAr
       schedule: Schedule.passthrough(Schedule.upTo(Schedule.spaced("500 millis"), { duration: "20 seconds" }))
     })
   )
-  // The deploy has already succeeded, and before 0.5.0, a token limited to a function could not list certificates.
+  // The deploy has already succeeded, so a failed check is only a warning.
   const found = yield* Effect.result(Progress.during("waiting for the certificate", missing))
   if (found._tag === "Failure") {
     return yield* DeployReport.warn(`could not check the certificate of ${hosts.join(", ")}: ${found.failure.message}`)

@@ -1,5 +1,4 @@
-/** Decodes and formats the result of the startup check that runs before a version goes live. Nodes running 0.1.0 do
- * not report this result. PURE. */
+/** Decodes and formats the result of the startup check that runs before a version goes live. PURE. */
 import type * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -19,7 +18,6 @@ export const StartupFailure = Schema.Struct({
   error: Schema.String,
   source: Schema.NullOr(SourceLocation),
   remedy: Schema.NullOr(Schema.String),
-  /** Absent before 0.5.0. */
   nodeVersion: Schema.optionalKey(Schema.String),
   /** The function's last lines of output. */
   lines: Schema.Array(Schema.String),

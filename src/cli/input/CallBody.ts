@@ -49,7 +49,7 @@ const peek = (stream: Readable): Effect.Effect<Uint8Array, UsageError> =>
   })
 
 /** Used when `@NAME` matches no file. If the name looks like a path, it is probably a typo, so the command fails.
- * Otherwise, the argument is sent as literal text, as it was in 0.1.0. */
+ * Otherwise, the argument is sent as literal text. */
 const looksLikePath = (name: string): boolean => /[\\/]|\.\w{1,8}$/.test(name)
 
 export const read = Effect.fnUntraced(function*(data: string): Effect.fn.Return<CallBody, UsageError, Session> {

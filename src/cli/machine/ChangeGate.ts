@@ -13,8 +13,6 @@ type Settings = Readonly<Record<string, unknown>>
 /** An app may take ten minutes to start. */
 const timeout = "25 minutes"
 
-const isOld = ({ answer }: CommandError): boolean => answer?.["reason"] === "not-found"
-
 /** Names the functions whose grants differ. */
 export const findAffected = (before: Settings, after: Settings): ReadonlyArray<string> => {
   const grantsOf = (settings: Settings) => new Set([settings["grant"] ?? []].flat().map(String))
@@ -23,14 +21,9 @@ export const findAffected = (before: Settings, after: Settings): ReadonlyArray<s
   )
 }
 
-/** Returns undefined if the witness runs a release without these checks. */
 export const record = ({ authorized, url }: Witness, node: string, functions: ReadonlyArray<string>) => {
   const options = { payload: { node, functions: functions.slice(0, 64) }, reads: Baseline.Baseline, timeout } as const
-  return Effect.catchIf(
-    Cluster.eventually(authorized(AdminClient.call(url, "POST /system/baseline", options))),
-    isOld,
-    () => Effect.as(Cluster.warn(`the apps on ${node} are not checked, because that requires Shoal 0.6.0`), undefined)
-  )
+  return Cluster.eventually(authorized(AdminClient.call(url, "POST /system/baseline", options)))
 }
 
 export const verify = Effect.fnUntraced(function*(

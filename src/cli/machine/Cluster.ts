@@ -132,7 +132,7 @@ export const enter = Effect.fnUntraced(function*(context: Contexts.Context, conn
   return { ...cluster, found: { machines, members }, publish: publish(cluster, machines) }
 })
 
-/** Tells the cluster about the running machines that it does not list, such as those that 0.4.0 added. */
+/** Tells the cluster about the running machines that it does not list. */
 export const publish = (
   { authorized, members, url }: Effect.Success<ReturnType<typeof open>>,
   machines: ReadonlyArray<Contexts.Machine>

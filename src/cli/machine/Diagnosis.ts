@@ -64,12 +64,11 @@ const rehearse = ({ destination, name }: Machine): Effect.Effect<ReadonlyArray<S
 
 const Members = Schema.Array(pick(Schemas.Member, "id", "status"))
 
-/** Replaces the node's findings about the login's machines that are down with ones that give the cause. This also
- * covers nodes older than 0.5.0, which do not know their machines. */
+/** Replaces the node's findings about the login's machines that are down with ones that give the cause. */
 export const refine = Effect.fnUntraced(
   function*(server: URL, machines: ReadonlyArray<Machine>, findings: ReadonlyArray<Schemas.Finding>) {
     const members = yield* AdminClient.call(server, "GET /system/members", { reads: Members })
-    // A login that 0.3.0 rewrote has a destination in place of a name.
+    // A login without a list of machines has a destination in place of a name.
     const down = machines.filter(({ name }) => !/[@:]/.test(name) && MachineCheck.explainAbsence(name, members))
     const isReplaced = ({ check, isWell, text }: Schemas.Finding) =>
       check === MachineCheck.check && down.some(({ name }) => isWell || text.startsWith(`${name} `))

@@ -15,7 +15,7 @@ import * as MachinePlan from "./MachinePlan.ts"
 import * as Requirements from "./Requirements.ts"
 import * as Scripts from "./Scripts.ts"
 import * as Ssh from "./Ssh.ts"
-import * as Survey from "./Survey.ts"
+import type * as Survey from "./Survey.ts"
 import * as Tunnel from "./Tunnel.ts"
 
 export interface Flags extends Cluster.Flags {
@@ -149,7 +149,7 @@ export const findMissingPaths = (link: Ssh.Link, { config: { grants = [] } }: Ma
   )
 
 /** Checks a change on the machine, without stopping its node. */
-export const validate = Effect.fnUntraced(function*({ installed = "", link, machine, own, plan, program }: Change) {
+export const validate = Effect.fnUntraced(function*({ link, machine, own, plan, program }: Change) {
   const missing = yield* findMissingPaths(link, plan)
   if (missing.length > 0) {
     return yield* new CommandError({
@@ -159,8 +159,7 @@ export const validate = Effect.fnUntraced(function*({ installed = "", link, mach
     })
   }
   yield* Effect.fromResult(Requirements.check(machine.destination, own, plan.config))
-  // Older releases have no --dry-run. They also reject an unknown setting before they stop the node.
-  if (own.entry !== undefined && Survey.isNewer(installed, "0.4.999")) {
+  if (own.entry !== undefined) {
     yield* Ssh.run(link, Scripts.validate({ program, settings: Formatter.formatJson(plan.values) }))
   }
 })

@@ -1,4 +1,4 @@
-/** Keeps a login's machines in step with the list that the cluster stores. Nodes older than 0.5.0 have no such list. */
+/** Keeps a login's machines in step with the list that the cluster stores. */
 import * as Effect from "effect/Effect"
 import * as Equal from "effect/Equal"
 import * as Schema from "effect/Schema"
@@ -11,18 +11,11 @@ import { isDestination } from "./SshText.ts"
 
 type Machines = ReadonlyArray<Contexts.Machine>
 
-const isOldNode = ({ answer }: CommandError): boolean => answer?.["reason"] === "not-found"
-
 export const read = (url: URL): Effect.Effect<ReadonlyArray<Machine>, CommandError> =>
   AdminClient.call(url, "GET /system/machines", { reads: Schema.Array(Machine), timeout: "5 seconds" })
-    .pipe(Effect.catchIf(isOldNode, () => Effect.succeed([])))
 
 export const write = (url: URL, payload: Machine): Effect.Effect<void, CommandError> =>
-  Effect.catchIf(
-    Effect.asVoid(AdminClient.perform(url, "PUT /system/machines", { payload })),
-    isOldNode,
-    () => Effect.void
-  )
+  AdminClient.perform(url, "PUT /system/machines", { payload })
 
 /** A login keeps its own destination, which may be a personal alias or user, until the machine's address changes. */
 export const merge = (saved: Machines, listed: ReadonlyArray<Machine>): Machines => {

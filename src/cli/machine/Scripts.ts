@@ -179,13 +179,13 @@ export const diagnose = `# diagnose
 systemctl show -p LoadState,ActiveState,Result ${service}
 journalctl -q -b -o cat -n 80 -u ${service} -u 'shoal*.socket' || :`
 
-/** Prints why the running node would not start after a reboot, if there is a reason. Older releases have no --dry-run. */
+/** Prints why the running node would not start after a reboot, if there is a reason. */
 export const rehearse = `# rehearse
 systemctl -q is-enabled ${service} || { echo "its service is not enabled"; exit; }
 [ -s ${keyFile} ] || { echo "${keyFile} is missing"; exit; }
 set -- $(sed -n 's/^ExecStart=//p' /etc/systemd/system/${service})
 said=$("$1" "$2" service install --dry-run --config=${configFile} 2>&1 </dev/null) && exit
-case $said in *--dry-run*) ;; *) printf '%s\\n' "$said";; esac`
+printf '%s\\n' "$said"`
 
 /** Prints the starting node's latest explanation of why it is not ready. */
 export const findDelay = `# delay
@@ -196,17 +196,12 @@ export const createToken = (program: Program, name: string, http: string): strin
   `# token\n${shoal(program, "token", "create", name, "--scope=admin", "--expires=never", `--server=http://${http}`)}`
 
 /** Stops the node, which hands over its data and leaves. Prints a line for anything that it left behind, because the
- * other members cannot know of a job that they never received. Nodes older than 0.5.0 say so only in their log. */
+ * other members cannot know of a job that they never received. */
 export const uninstall = (program: Program): string =>
   `# uninstall
-since=$(date +%s)
 ${shoal(program, "service", "uninstall")} >/dev/null
 [ ! -e ${dataDir}/running ] || echo "the node did not finish its shutdown"
-cat ${dataDir}/left-behind 2>/dev/null || :
-[ -z "$(find ${dataDir}/left-behind -newermt "@$since" 2>/dev/null)" ] || exit 0
-journalctl --sync || :
-journalctl -q -o cat -u ${service} --since "@$since" |
-grep -E 'could not be handed over|cannot hand over this node|skipped a shutdown step' | head -n 3`
+cat ${dataDir}/left-behind 2>/dev/null || :`
 
 /** Deletes Shoal, and moves the data to where no new node would use it. Prints that location. A data directory that is a
  * mount point cannot be renamed, so its contents move to a directory inside it. */

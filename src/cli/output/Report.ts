@@ -24,9 +24,8 @@ export const Status = Schema.Struct({
   ...pick(Schemas.Status, "self", "replicas", "members", "functions", "routes", "releases").fields,
   reign: Schema.optional(Schemas.Status.fields.reign),
   role: Schema.NullOr(Schema.String),
-  /** Nodes older than 0.3.0 omit this field. */
   replication: Schema.optional(pick(Schemas.Replication, "target", "underReplicated", "unavailable")),
-  /** Active rollouts by function name. Nodes older than 0.2.0 always send null. */
+  /** Active rollouts by function name. */
   rollout: Schema.optional(Schema.NullOr(Schema.Record(Schema.String, pick(Schemas.Rollout, "share"))))
 })
 export type Status = typeof Status.Type
@@ -38,13 +37,7 @@ export const Function = Schema.Struct({
 export type Function = typeof Function.Type
 export const Functions = Schema.Array(Function)
 
-const hasTags = Schema.is(pick(Schemas.Member, "tags"))
-
-/** Returns a member's tags. Nodes older than 0.3.0 report tags only inside `metadata`. */
-export const tagsOf = ({ metadata, tags }: Member): Readonly<Record<string, string>> =>
-  tags ?? (hasTags(metadata) ? metadata.tags : undefined) ?? {}
-
-const formatTags = (member: Member): string => Object.entries(tagsOf(member)).map((pair) => pair.join("=")).join(",")
+const formatTags = ({ tags = {} }: Member): string => Object.entries(tags).map((pair) => pair.join("=")).join(",")
 
 export const members = (list: ReadonlyArray<Member>, style: Table.Style): string => {
   const showsTags = list.some((member) => formatTags(member) !== "")
@@ -106,8 +99,7 @@ const groupCell = ({ movedOut, options }: Function): Table.Cell =>
 /** Lists the functions in the given order. */
 export const functions = (list: ReadonlyArray<Function>, style: Table.Style): string => {
   if (list.length === 0) return "no functions; deploy one with `shoal deploy FILE`"
-  // Nodes older than 0.6.0 do not count these events.
-  const events = list.some(({ calls }) => calls?.coldStarts !== undefined) ? ["COLD STARTS", "EVICTIONS"] : []
+  const events = list.some(({ calls }) => calls !== undefined) ? ["COLD STARTS", "EVICTIONS"] : []
   const hasProjects = list.some(({ options }) => options?.project !== undefined)
   const hasGroups = list.some(({ options }) => options?.group !== undefined)
   const { activity } = list.find((each) => each.activity !== undefined) ?? {}

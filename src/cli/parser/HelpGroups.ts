@@ -59,9 +59,6 @@ const flags: Readonly<Record<string, Groups>> = {
   "machine set": machineFlags
 }
 
-/** Earlier names of commands. They come last, because scripts that read the help expect every command in it. */
-const aliases: ReadonlySet<string> = new Set(["release"])
-
 export type Section<A> = readonly [heading: string, items: ReadonlyArray<A>]
 
 /** An item belongs to the first group that names it. */
@@ -87,11 +84,7 @@ const sort = <A extends { readonly name: string }>(
 export const ofCommands = <A extends { readonly name: string }>(
   command: string,
   items: ReadonlyArray<A>
-): ReadonlyArray<Section<A>> =>
-  command !== "" ? sort(items, {}, "COMMANDS") : [
-    ...sort(items.filter(({ name }) => !aliases.has(name)), commands, "COMMANDS"),
-    ["ALIASES", items.filter(({ name }) => aliases.has(name))]
-  ]
+): ReadonlyArray<Section<A>> => sort(items, command === "" ? commands : {}, "COMMANDS")
 
 /** Groups the flags of `command`, such as `machine add`. */
 export const ofFlags = <A extends { readonly name: string }>(

@@ -35,7 +35,8 @@ export const synonyms: ReadonlyMap<string, string> = new Map([
   ["delete", "remove"],
   ["rm", "remove"],
   ["config", "env"],
-  ["new", "init"]
+  ["new", "init"],
+  ["release", "upgrade"]
 ])
 
 /** Maps the flags of foca's example agent to the flag of `shoal agent` to suggest. */

@@ -33,8 +33,7 @@ export const add = (target: Target.Target) => (error: CommandError): CommandErro
   const { answer = {}, message, reason = "failed" } = error
   if (!applies(error)) return error
 
-  // A node on 0.10.0 describes only one loss.
-  const losses = Option.getOrElse(decode(answer["losses"] ?? [answer]), () => [])
+  const losses = Option.getOrElse(decode(answer["losses"]), () => [])
   const settings = new Set(losses.slice(0, 5).map((loss) => describe(target, loss)))
   const remedy = ["Nothing was deployed.", ...settings, "To go on without them, add --start-empty."].join(" ")
   return new CommandError({ message, reason, retryable: false, remedy, answer })

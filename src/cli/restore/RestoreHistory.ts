@@ -100,12 +100,6 @@ export const choose = Effect.fnUntraced(function*<E>(server: URL, { names, summa
     yield* warn(`using ${used}, but another copy of the cluster took ${foreign}; to restore one of those, ${byAddress}`)
   }
   const expected = isOwnId && own.storedIn !== undefined && isSameUrl(own.storedIn, url) ? own.lastGood : undefined
-  // A node before 0.8.0 knows only its last good backup.
-  if (ownLineage === undefined && expected !== undefined && newest.mark === "verified" && newest.name > expected) {
-    yield* warn(
-      `this cluster's last good backup is ${expected}, so a copy of the cluster may have taken ${newest.name}`
-    )
-  }
   const lost = lostIn(expected === undefined ? names : [...names, markOf(expected, "verified")]).find((
     { clusterId, name }
   ) => clusterId === newest.clusterId && name > newest.name)

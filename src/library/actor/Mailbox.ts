@@ -12,14 +12,6 @@ import * as Grace from "./Grace.ts"
 import { empty, Inbox, type MailboxError, type Options, type Overflow, type Reply } from "./Inbox.ts"
 
 export { MailboxError, type Options, type Overflow, type Reply } from "./Inbox.ts"
-export {
-  /** Returned by `Inbox.next` at the end of a batch.
-   * @deprecated Use `layer`. */
-  empty,
-  /** Both ends of a mailbox.
-   * @deprecated Use `layer`. */
-  Inbox
-} from "./Inbox.ts"
 
 const slowAskMs = 5 * 60_000
 

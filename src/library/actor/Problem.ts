@@ -5,10 +5,9 @@ import * as Schema from "effect/Schema"
 export const Problem = Schema.Struct({
   /** The name of the `shoal doctor` check that the problem belongs to, such as `jobs`. It is also a metric label. */
   check: Schema.String,
-  /** The function, node, volume or other thing that has the problem. With `check`, it identifies the problem. Nodes
-   * older than 0.7.0 omit it. */
+  /** The function, node, volume or other thing that has the problem. With `check`, it identifies the problem. */
   subject: Schema.optionalKey(Schema.String),
-  /** The function that has the problem. Nodes older than 0.8.0 omit it. */
+  /** The function that has the problem. */
   function: Schema.optionalKey(Schema.String),
   /** The function version that caused the problem. */
   version: Schema.optionalKey(Schema.String),

@@ -25,15 +25,7 @@ export {
   type State,
   type StateOptions
 } from "../replicated/Replicated.ts"
-export {
-  Busy,
-  current,
-  type HandedOver,
-  Handover,
-  HandoverRefused,
-  NotMaster,
-  replace
-} from "./handover/HandoverService.ts"
+export { Busy, type HandedOver, Handover, HandoverRefused, NotMaster, replace } from "./handover/HandoverService.ts"
 
 /** Provides the `Handover` service, which transfers the master role on request.
  *

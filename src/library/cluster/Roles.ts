@@ -23,6 +23,7 @@ import * as ClusterServer from "./ClusterServer.ts"
 import * as ControlServer from "./ControlServer.ts"
 import * as MemberTiers from "./election/MemberTiers.ts"
 import type { Roles } from "./election/RolesService.ts"
+import * as ManagerLayer from "./ManagerLayer.ts"
 import * as RunningManager from "./RunningManager.ts"
 import * as Store from "./Store.ts"
 
@@ -58,7 +59,7 @@ const start = Effect.fnUntraced(function*({ eligible = true, group, ...listener 
   const store = Option.getOrElse(yield* Effect.serviceOption(Store.Store), () => Store.makeMemory(new Map()))
   const level = (yield* LibraryLog.Level) ?? (yield* References.MinimumLogLevel)
   // The listener runs the application's RPC handlers, so only the manager gets Shoal's log level.
-  const manager = ClusterManager.layer({ joining: true, tiers }).pipe(
+  const manager = ManagerLayer.layer({ joining: true, tiers }).pipe(
     Layer.provide(Layer.succeed(References.MinimumLogLevel, level))
   )
   const context = yield* Layer.build(Layer.fresh(

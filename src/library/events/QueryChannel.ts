@@ -50,8 +50,6 @@ export const maxResponseBytes = 8192
 const partBytes = 408
 const maxRunning = 64
 const announceMs = 100
-/** Since 0.4.0, query IDs contain this separator, which tells the recipient that parts may arrive in any order. */
-const separator = ":"
 
 const Requests = Broadcast.define({
   name: "shoal/query",
@@ -62,7 +60,7 @@ const Reply = Schema.Struct({
   id: Schema.String,
   /** A part of the JSON-encoded response. */
   part: Schema.optionalKey(Schema.Uint8Array),
-  /** The part's offset in the response. By default, it follows the previous part. */
+  /** The part's offset in the response. Parts may arrive in any order. */
   at: Schema.optionalKey(Schema.Natural),
   last: Schema.optionalKey(Schema.Boolean),
   problem: Schema.optionalKey(Schema.Struct({ reason: Reason, message: Schema.String }))
@@ -78,7 +76,7 @@ const tooLarge = fail("too-large", `the response exceeds ${maxResponseBytes} byt
 
 const timeouts = {
   sent: fail("unreachable", "the member did not acknowledge the query"),
-  delivered: fail("unsupported", "the member ignored the query; it may be running a release older than 0.3.0"),
+  delivered: fail("unsupported", "the member received the query, but does not answer queries"),
   running: fail("timeout", "the handler timed out")
 }
 
@@ -134,7 +132,8 @@ export class QueryChannel {
 
   ask(member: MemberId, request: Request): Effect.Effect<Schema.Json, Problem> {
     return Effect.flatMap(this.#members.self, ({ bootId }) => {
-      const id = `${bootId.toString(36)}${separator}${++this.#lastId}`
+      // Without the colon, a member on 0.11.0 would send the parts of its response one at a time.
+      const id = `${bootId.toString(36)}:${++this.#lastId}`
       const response = Deferred.makeUnsafe<Schema.Json, Problem>()
       const pending: Pending = { member, response, bytes: [], received: 0, size: undefined, stage: "sent" }
       this.#pending.set(id, pending)
@@ -161,18 +160,17 @@ export class QueryChannel {
     })
   }
 
-  #receive({ at, id, last, part, problem }: typeof Reply.Type, origin: MemberId): Effect.Effect<unknown> {
+  #receive({ at = 0, id, last, part, problem }: typeof Reply.Type, origin: MemberId): Effect.Effect<unknown> {
     const pending = this.#pending.get(id)
     if (pending?.member !== origin) return Effect.void
     const { bytes, response } = pending
     pending.stage = "running"
     if (problem !== undefined) return Deferred.fail(response, problem)
     if (part === undefined) return Effect.void
-    const offset = at ?? bytes.length
-    if (offset + part.length > maxResponseBytes) return Deferred.complete(response, tooLarge)
-    for (const [index, byte] of part.entries()) bytes[offset + index] = byte
+    if (at + part.length > maxResponseBytes) return Deferred.complete(response, tooLarge)
+    for (const [index, byte] of part.entries()) bytes[at + index] = byte
     pending.received += part.length
-    if (last === true) pending.size = offset + part.length
+    if (last === true) pending.size = at + part.length
     if (pending.received !== pending.size) return Effect.void
     const decoded = json.decode(Uint8Array.from(bytes))
     return Result.isSuccess(decoded)
@@ -187,7 +185,7 @@ export class QueryChannel {
       Effect.forEach(
         Array.from({ length: Math.ceil(bytes.length / partBytes) }, (_, index) => index * partBytes),
         (at) => reply({ at, part: bytes.subarray(at, at + partBytes), last: at + partBytes >= bytes.length }),
-        { concurrency: id.includes(separator) ? "unbounded" : 1, discard: true }
+        { concurrency: "unbounded", discard: true }
       )
     const finish = (response: Effect.Effect<Uint8Array, Problem>) =>
       Effect.ignore(Effect.matchEffect(response, { onFailure: (problem) => reply({ problem }), onSuccess: sendParts }))

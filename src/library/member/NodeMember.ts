@@ -30,7 +30,7 @@ import * as MemberTable from "../settings/MemberTable.ts"
 import * as Installation from "./Installation.ts"
 import * as MemberCore from "./MemberCore.ts"
 import * as MemberSecurity from "./MemberSecurity.ts"
-import * as NodeTransport from "./NodeTransport.ts"
+import * as SocketTransport from "./SocketTransport.ts"
 
 /** The options for `layer`. Those marked "per node" may differ between members. */
 export interface Options extends Omit<MembershipOptions, "bind" | "metadata"> {
@@ -76,7 +76,7 @@ const make = Effect.fnUntraced(function*(
       { bind }
     )
   }
-  const sockets = NodeTransport.make(tcp)
+  const sockets = SocketTransport.make(tcp)
   const transport = Context.make(Transport, options.datagramOnly === true ? datagramOnly(sockets) : sockets)
   const around = keyring === undefined ? transport : Context.add(transport, Keyring, keyring)
   const member = yield* Effect.provideContext(Layer.build(MemberCore.layer({ ...options, bind, metadata })), around)

@@ -24,7 +24,7 @@ import type { Params } from "../swim/Params.ts"
 import * as RollCall from "../swim/RollCall.ts"
 import { isAdmitting } from "../swim/state/SyncState.ts"
 import * as Swim from "../swim/Swim.ts"
-import { isValid } from "../wire/Codec.ts"
+import { isValid } from "../wire/MessageLimits.ts"
 import * as Saved from "../wire/Saved.ts"
 import type * as Broadcast from "./Broadcast.ts"
 import type * as Changes from "./Changes.ts"
@@ -97,28 +97,13 @@ export class TooLarge extends Schema.TaggedError<TooLarge>()("TooLarge", {
   }
 }
 
-/** Members that were added to a service later. Callers can rely on them, but hand-written implementations can omit them.
- * Each member inherits its `?` from `Optional`, and TypeScript adds no `undefined` to a type that mentions `void`. */
-type Added<T, Optional = Partial<T>> = { [K in keyof Optional]: T[K & keyof T] | (T[K & keyof T] & void) }
-
-/** The part of `Service` that a hand-written implementation can omit. */
-export interface Merging {
-  /** Merges member states from an outside source, such as a registry. Stale entries are ignored. If an entry says that
-   * a live member is dead, that member is only marked as suspect, so it can still prove that it is alive. Changes are
-   * gossiped unless `gossip` is false. */
-  readonly merge: (
-    members: ReadonlyArray<Member>,
-    options?: { readonly gossip?: boolean | undefined }
-  ) => Effect.Effect<void, InvalidMember | HasLeft>
-}
-
 /** A cluster member. It tracks its peers, detects failures and exchanges small messages.
  *
  * Returned values are safe to mutate. A failed call leaves the member's state unchanged. */
 export class Membership extends Context.Service<Membership, Service>()("shoal/membership/Membership") {}
 
 /** The operations of `Membership`. */
-export interface Service extends Added<Merging> {
+export interface Service {
   /** The name of the cluster. */
   readonly label: string
   /** The local member, as advertised to peers. */
@@ -215,6 +200,13 @@ export interface Service extends Added<Merging> {
   readonly health: Effect.Effect<Swim.Health>
   /** Counters that have accumulated since the layer was built. */
   readonly statistics: Effect.Effect<Metrics.Statistics>
+  /** Merges member states from an outside source, such as a registry. Stale entries are ignored. If an entry says that
+   * a live member is dead, that member is only marked as suspect, so it can still prove that it is alive. Changes are
+   * gossiped unless `gossip` is false. */
+  readonly merge: (
+    members: ReadonlyArray<Member>,
+    options?: { readonly gossip?: boolean | undefined }
+  ) => Effect.Effect<void, InvalidMember | HasLeft>
 }
 
 const make = Effect.fnUntraced(function*(
@@ -307,7 +299,7 @@ const make = Effect.fnUntraced(function*(
 
 const maxLeaveMs = ({ leaveTimeout }: Params): number => (maxTimeouts + 1) * leaveTimeout + 1000
 
-const merge = ({ ask, swim }: Shell.Shell): Merging["merge"] =>
+const merge = ({ ask, swim }: Shell.Shell): Service["merge"] =>
   Effect.fnUntraced(function*(members, options) {
     const isState = Schema.is(State)
     const index = members.findIndex((member) => {

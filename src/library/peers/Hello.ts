@@ -23,7 +23,7 @@ export interface Hello {
   readonly serializations: ReadonlyArray<string>
   /** The application service to call. Absent for control plane connections. */
   readonly service?: string
-  /** The largest flow control window that the sender accepts on a data connection. Absent before 0.5.0. */
+  /** The largest flow control window that the sender accepts on a data connection. Absent for other kinds. */
   readonly window?: number
   /** Why the server rejected the connection. Absent if the server accepted it. */
   readonly refused?: string

@@ -12,7 +12,7 @@ const Fields = Schema.Struct({
   serves: Schema.optionalKey(Texts),
   /** Whether the member may become master. Present only if it runs a cluster manager. */
   eligible: Schema.optional(Schema.Boolean),
-  /** Replaces `eligible` in a named group, so that other members, including older releases, do not elect this one. */
+  /** Replaces `eligible` in a named group, so that members outside the group do not elect this one. */
   rolesGroup: Schema.optional(Schema.Struct({ name: Schema.String, eligible: Schema.Boolean })),
   /** The application's release. Applications may store anything in this field. */
   release: Schema.optionalKey(Schema.Json)

@@ -127,11 +127,11 @@ export const layer = (options: {
       const supported = yield* Peers.serializations
       const address = NetAddress.inetAddressFromIpStringUnsafe(listener.address.host, listener.address.port)
       const socketsOf = (service?: string): Sockets =>
-        supported.map(({ layer, names }) => ({
+        supported.map(({ layer, name }) => ({
           serialization: layer,
           server: SocketServer.SocketServer.of({
             address,
-            run: (handler) => runHandler(accepted.handlers, names.map((name) => keyOf(service, name)), handler)
+            run: (handler) => runHandler(accepted.handlers, keyOf(service, name), handler)
           })
         }))
       return PeerServer.of({ address: listener.address, sockets: socketsOf(), socketsOf })
@@ -175,7 +175,7 @@ const handshake = Effect.fnUntraced(function*(self: Peers.Self, accepted: Accept
 /** Registers the connection handler for one serialization until interrupted. */
 const runHandler = Effect.fnUntraced(function*<R, E, A>(
   handlers: Map<string, Handler>,
-  names: ReadonlyArray<string>,
+  key: string,
   handler: (socket: Socket.Socket) => Effect.Effect<A, E, R>
 ): Effect.fn.Return<never, SocketServer.SocketServerError, R> {
   const context = yield* Effect.context<R>()
@@ -186,6 +186,6 @@ const runHandler = Effect.fnUntraced(function*<R, E, A>(
         Effect.provideContext(Context.merge(context, own))
       )
     )
-  for (const name of names) handlers.set(name, served)
-  return yield* Effect.ensuring(Effect.never, Effect.sync(() => names.forEach((name) => handlers.delete(name))))
+  handlers.set(key, served)
+  return yield* Effect.ensuring(Effect.never, Effect.sync(() => handlers.delete(key)))
 })

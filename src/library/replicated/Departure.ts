@@ -121,7 +121,7 @@ export class Departure {
           progress = { at: holder.runningTime(), sent: holder.transfers.sent }
           continue
         }
-        // A member on 0.5.0 cannot be recruited, but may be loading the copy anyway.
+        // A member that was not recruited may be loading the copy anyway.
         if (holder.transfers.sent !== progress.sent) {
           progress = { at: holder.runningTime(), sent: holder.transfers.sent }
         } else if (verdict._tag !== "Wait" || forHandover || holder.runningTime() - progress.at > patience.anyone) {

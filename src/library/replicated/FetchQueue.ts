@@ -11,8 +11,6 @@ export interface Waiting {
 interface Outcome {
   /** The length of each value that arrived. */
   readonly sizes: ReadonlyArray<number>
-  /** False for a replica before 0.9.0, which answers one key at a time. */
-  readonly isBatched: boolean
   readonly took: number
 }
 
@@ -97,15 +95,15 @@ export class FetchQueue<A extends Waiting> {
   }
 
   private adapt(
-    { isBatched, sizes, took }: Outcome,
+    { sizes, took }: Outcome,
     before: { readonly isAtFloor: boolean; readonly received: number }
   ): void {
     const size = sizes.reduce((sum, each) => sum + each + entrySize, 0)
     const isSaturated = this.waiting.length > 0 && !this.hasRoom
     // On a slow link, a full batch would be a long wait for the next one.
     const batchSize = Math.min(maxBatchSize, this.window / 8)
-    this.batchKeys = isBatched ? Math.max(1, Math.min(maxKeys, Math.floor(sizes.length * batchSize / size))) : 1
-    this.responseSize = Math.max(size, isBatched ? batchSize : 0, this.responseSize / 2)
+    this.batchKeys = Math.max(1, Math.min(maxKeys, Math.floor(sizes.length * batchSize / size)))
+    this.responseSize = Math.max(size, batchSize, this.responseSize / 2)
 
     // A delay that the smallest window does not cure is the link's own.
     this.roundTrip = before.isAtFloor ? took : Math.min(this.roundTrip, took)

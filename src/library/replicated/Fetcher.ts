@@ -135,13 +135,13 @@ export class Fetcher {
       const took = holder.now() - began
       holder.transfers.fetchedAt = holder.runningTime()
       // The cache must reach the same version, so that no later read can go back.
-      const version = Version.fromMark(found.mark, undefined)
+      const version = Version.fromMark(found.mark)
       const isCaughtUp = (): boolean => Version.contains(table.version, version)
       yield* holder.until(() => isCaughtUp() || isLost() || holder.now() > first.deadline)
 
-      const values = [found, ...found.others ?? []]
+      const values = [found, ...found.others]
       for (const fetch of batch.slice(values.length)) fetch.sentAt = undefined
-      end({ sizes: values.map(({ text }) => text?.length ?? 0), isBatched: found.others !== undefined, took })
+      end({ sizes: values.map(({ text }) => text?.length ?? 0), took })
       for (const [at, fetch] of batch.slice(0, values.length).entries()) {
         const { text = null, ttl } = values[at] ?? {}
         const entry = Entries.make(fetch.key, text, Entries.absent(fetch.key), ttl === undefined ? ttl : began + ttl)

@@ -70,7 +70,6 @@ export class Reader {
     const { version } = this.part.holder.table
     const written = this.own.get(key, version)
     const read = this.seen.get(key, version)
-    // A master before 0.9.0 can give a read the stamp of the next write. A later read with that stamp has the same value.
     return written === undefined || (read !== undefined && read.entry.sequence > written.entry.sequence)
       ? read
       : written

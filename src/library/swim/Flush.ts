@@ -68,7 +68,7 @@ const peersOf = (core: Core.Core, { peers }: Flush): ReadonlyArray<FlushPeer> =>
   const accept = (row: number): boolean => !peers.has(Members.identity(table, row).id)
   for (const row of Members.sample(table, core.random, count, accept)) {
     const { bootId, id } = Members.identity(table, row)
-    peers.set(id, { row, bootId, positions: [], heardAt: core.now, sentAt: -Infinity, trustedAt: Infinity })
+    peers.set(id, { row, bootId, positions: [], heardAt: core.now, sentAt: -Infinity })
   }
   return [...peers.values()]
 }
@@ -99,17 +99,13 @@ export const onReport = (core: Core.Core, message: Message.Have | Message.Want):
   const lane = Log.find(core.log, message)
   if (peer === undefined || lane === undefined || !flush.lanes.includes(lane)) return
 
-  const { gossipInterval } = core.params
-  const position = Math.min(lane.next, message._tag === "Want" ? message.low : message.next ?? message.head)
-  const hasAdvanced = position > (peer.positions[lane.lane] ?? -1)
-
   peer.heardAt = core.now
-  if (message._tag === "Have" && message.next !== undefined) peer.trustedAt = -Infinity
-  else if (peer.trustedAt > -Infinity && (hasAdvanced || message._tag === "Want")) {
-    peer.trustedAt = core.now + 3 * gossipInterval
-  }
+  // Only `next` rules out gaps. The highest broadcast that the peer has seen does not.
+  if (message._tag === "Want" || message.next === undefined) return
 
-  if (message._tag === "Want") return
+  const { gossipInterval } = core.params
+  const position = Math.min(lane.next, message.next)
+  const hasAdvanced = position > (peer.positions[lane.lane] ?? -1)
   if (hasAdvanced) {
     peer.positions[lane.lane] = position
     flush.progressAt = core.now
@@ -144,15 +140,15 @@ export const outcome = (
     return { unconfirmed: { broadcasts: missing(), members, holders: 0, cause } }
   }
 
-  const pending = peers.filter((peer) => missing(peer) > 0 || now < peer.trustedAt)
+  const pending = peers.filter((peer) => missing(peer) > 0)
   if (pending.length === 0) return {}
 
   const holders = peers.length - pending.length
-  const areSilent = pending.every((peer) => missing(peer) > 0 && now - peer.heardAt >= probeTimeout)
+  const areSilent = pending.every((peer) => now - peer.heardAt >= probeTimeout)
   // Do not wait long for a crashed peer if another peer can take over.
   if (!isLate && !(areSilent && holders > 0)) return undefined
 
   const members = pending.map(({ row }) => Members.identity(core.table, row).id)
-  const broadcasts = Math.max(1, ...pending.map(missing))
+  const broadcasts = Math.max(...pending.map(missing))
   return { unconfirmed: { broadcasts, members, holders, cause: areSilent ? "unreachable" : "timeout" } }
 }

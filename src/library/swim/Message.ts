@@ -9,7 +9,7 @@ import { MemberIdSchema, StatusSchema } from "./Member.ts"
 /* oxlint-disable effecttsgo/schema-number */
 const Whole = Schema.Number
 const Address = Schema.Struct({ host: Schema.String, port: Whole })
-/** The compression algorithm that the sender supports. Versions before 0.3.0 neither send nor read this field. */
+/** The compression algorithm that the sender supports. Absent if it has compression turned off. */
 const compression = Schema.optionalKey(Schema.String)
 
 /** Requests an `Ack`. `target` names the intended recipient, because another member may have taken over the address.
@@ -91,7 +91,7 @@ export const Item = Schema.TaggedStruct("Item", { key: Schema.String, value: Sch
 
 /** A user message to all members. Each sending process numbers its broadcasts separately for each `lane` (0 for normal,
  * 1 for urgent). `age` is the time since it was published in milliseconds, summed by the members that held it, so it
- * does not depend on synchronized clocks. It is absent if it is negligible, and before 0.4.0. `toAll`
+ * does not depend on synchronized clocks. It is absent if it is negligible. `toAll`
  * means that the origin sends it directly to every member, so it need not be gossiped. */
 export const Broadcast = Schema.TaggedStruct("Broadcast", {
   origin: MemberIdSchema,
@@ -125,7 +125,7 @@ export const Want = Schema.TaggedStruct("Want", {
 })
 
 /** Reports the sender's position in a lane. `head` is one past the highest sequence number that the sender has
- * received. Broadcasts below `low` may have been discarded. Since 0.4.0, `next` is the first broadcast that the sender
+ * received. Broadcasts below `low` may have been discarded. If present, `next` is the first broadcast that the sender
  * is still waiting for, and `startedAt` is the start time of an origin that is no longer running. */
 export const Have = Schema.TaggedStruct("Have", {
   from: MemberIdSchema,
@@ -139,7 +139,7 @@ export const Have = Schema.TaggedStruct("Have", {
 })
 
 /** A user message to the process with boot ID `toBoot`. Sequence numbers below `base` will not be retransmitted.
- * `relay` asks the receiver to forward the message to its recipient. Releases before 0.4.0 drop it instead. */
+ * `relay` asks the receiver to forward the message to its recipient. */
 export const Direct = Schema.TaggedStruct("Direct", {
   from: MemberIdSchema,
   bootId: Whole,

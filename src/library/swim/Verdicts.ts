@@ -4,7 +4,8 @@
  * table, or the last survivor of a cluster would wait forever. But it tells others only of a suspicion, which a healthy
  * peer can refute. A real crash is found no later, because every member that hears a suspicion runs its own timer.
  *
- * A receiver protects itself in `Rumor.verdict`. Withholding is for the peers on 0.10.0 or earlier, which believe every verdict.
+ * A receiver also checks a verdict, in `Rumor.verdict`. Withholding still prevents some false failures under heavy packet
+ * loss, where that check fails too, and it protects the peers that have turned `askFirst` off.
  *
  * Invariants: M5 (at most one entry per table row). */
 import * as Awareness from "./Awareness.ts"

@@ -3,16 +3,15 @@
  * Each message is encoded separately, so its bytes can be cached and a packet's size can be computed exactly from the
  * sizes of its messages (M6). Decoding never throws. It skips unreadable messages, which may come from a newer
  * release. */
-import * as Result from "effect/Result"
 import type * as Message from "../swim/Message.ts"
 import type * as Codec from "./Codec.ts"
+import * as MessageList from "./MessageList.ts"
+import { prefix } from "./MessageList.ts"
 
 /** The version byte of a packet. */
 export const version = 1
 /** The size of the packet header, in bytes. */
 export const overhead = 4
-const prefix = 2
-const maxParts = 1024
 /** The maximum number of unreadable messages per packet. There is a limit because rejecting a message takes about ten
  * times as long as decoding a valid one. */
 const maxSkipped = 64
@@ -65,7 +64,7 @@ class Encoded extends Carrier {
 /** Creates a packet encoder and decoder that uses `codec` for each message. */
 export const make = (codec: Codec.Codec): Packet => {
   // Keep the current packet's bytes so that forwarded messages need not be encoded again.
-  const received: Received = { messages: [], parts: [] }
+  const received: MessageList.Received = { messages: [], parts: [] }
   const part = (message: Message.Message): Uint8Array => {
     const known = Encoded.of(message, self)
     if (known !== undefined) return known
@@ -108,7 +107,7 @@ const encode = (parts: ReadonlyArray<Uint8Array>): Uint8Array => {
 const decode = (
   codec: Codec.Codec,
   bytes: Uint8Array,
-  options: Pick<Parts, "out" | "received">
+  options: Pick<MessageList.Options, "out" | "received">
 ): string | undefined => {
   if (bytes.length < overhead || bytes[0] !== 0x53 || bytes[1] !== 0x48) return "not-ours"
   if (bytes[2] !== version) return "unknown-version"
@@ -117,61 +116,6 @@ const decode = (
   const skipped = (reason: string): void => {
     first ??= reason
   }
-  const broken = parts(codec, bytes, { at: overhead, maxSkipped, skipped, ...options })
+  const broken = MessageList.decode(codec, bytes, { at: overhead, maxSkipped, skipped, ...options })
   return first ?? broken
-}
-
-interface Parts {
-  readonly at: number
-  readonly out: Array<Message.Message>
-  readonly max?: number
-  readonly received?: Received
-  /** How many unreadable messages to tolerate. Defaults to 0. */
-  readonly maxSkipped?: number
-  /** Called with the reason for each skipped message. */
-  readonly skipped?: (reason: string) => void
-}
-
-/** The forwardable messages in the current packet, with their bytes. */
-interface Received {
-  readonly messages: Array<Message.Message>
-  readonly parts: Array<Uint8Array>
-}
-
-const maxCached = 64
-
-/** Whether members forward this type of message unchanged. */
-const isForwarded = ({ _tag }: Message.Message): boolean => _tag === "Alive" || _tag === "Broadcast"
-
-/** Decodes length-prefixed messages starting at `at`. Returns an error if it has to stop early.
- * @internal */
-export const parts = (
-  codec: Codec.Codec,
-  bytes: Uint8Array,
-  options: Parts
-): string | undefined => {
-  let at = options.at
-  let skips = 0
-  for (let count = 0; at < bytes.length; count++) {
-    if (count >= (options.max ?? maxParts)) return "too-many-parts"
-    if (at + prefix > bytes.length) return "truncated"
-    const length = ((bytes[at] ?? 0) << 8) | (bytes[at + 1] ?? 0)
-    at += prefix
-    if (at + length > bytes.length) return "truncated"
-    const part = bytes.subarray(at, at + length)
-    const decoded = codec.decode(part)
-    at += length
-    if (Result.isFailure(decoded)) {
-      if (skips++ >= (options.maxSkipped ?? 0)) return decoded.failure
-      options.skipped?.(decoded.failure)
-      continue
-    }
-    const { received } = options
-    if (received !== undefined && received.parts.length < maxCached && isForwarded(decoded.success)) {
-      received.messages.push(decoded.success)
-      received.parts.push(part)
-    }
-    options.out.push(decoded.success)
-  }
-  return undefined
 }

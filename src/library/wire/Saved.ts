@@ -5,7 +5,7 @@ import * as Result from "effect/Result"
 import * as Member from "../swim/Member.ts"
 import type * as Message from "../swim/Message.ts"
 import * as Codec from "./Codec.ts"
-import * as Packet from "./Packet.ts"
+import * as MessageList from "./MessageList.ts"
 
 const head = 12
 const version = 1
@@ -42,7 +42,7 @@ export const decode = (bytes: Uint8Array): Result.Result<Saved, string> => {
   const savedAt = new DataView(bytes.buffer, bytes.byteOffset).getFloat64(4)
   if (!Number.isFinite(savedAt) || savedAt < 0) return Result.fail("the saved member list has an invalid timestamp")
   const out: Array<Message.Message> = []
-  const broken = Packet.parts(Codec.binary, bytes, { at: head, out, max: maxMembers })
+  const broken = MessageList.decode(Codec.binary, bytes, { at: head, out, max: maxMembers })
   if (broken !== undefined) return Result.fail(broken)
   return Result.succeed({ savedAt, states: out.filter((message) => message._tag === "State") })
 }

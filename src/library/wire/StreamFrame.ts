@@ -8,7 +8,7 @@ import type * as Message from "../swim/Message.ts"
 import * as Bytes from "./Bytes.ts"
 import type * as Codec from "./Codec.ts"
 import type { Compression } from "./Compression.ts"
-import * as Packet from "./Packet.ts"
+import * as MessageList from "./MessageList.ts"
 
 export const maxFrame = 256 * 1024
 /** The maximum number of unreadable messages per stream. The limit is high because a newer version of Shoal might send
@@ -155,7 +155,7 @@ class StreamDecoder implements Decoder {
     } else if (kind !== kindMessages) return "unknown-frame"
     this.bytesLeft -= body.length
     if (this.bytesLeft < 0) return "stream-too-large"
-    return Packet.parts(this.codec, body, { at: 0, out, max: maxFrame, maxSkipped, skipped })
+    return MessageList.decode(this.codec, body, { at: 0, out, max: maxFrame, maxSkipped, skipped })
   }
 
   private length(): number {

@@ -17,7 +17,7 @@ import type * as Handler from "../../library/hooks/Handler.ts"
 import * as Handlers from "../../library/hooks/Handlers.ts"
 import * as MembersFile from "../../library/hooks/MembersFile.ts"
 import * as Starter from "../../library/hooks/Starter.ts"
-import * as NodeTransport from "../../library/member/NodeTransport.ts"
+import * as SocketTransport from "../../library/member/SocketTransport.ts"
 import type { Change } from "../../library/membership/Changes.ts"
 import { Keyring } from "../../library/membership/Keyring.ts"
 import * as Membership from "../../library/membership/Membership.ts"
@@ -83,7 +83,7 @@ const startMember = Effect.fnUntraced(function*(config: AgentConfig) {
     label: config.label,
     metadata: yield* MembersFile.metadata({ release: config.release, tags: config.tags })
   })
-  const transport = Context.make(Transport, NodeTransport.make(tcp))
+  const transport = Context.make(Transport, SocketTransport.make(tcp))
   const built = Effect.map(Layer.build(layer), Context.get(Membership.Membership))
   const membership = yield* (keyring === undefined
     ? Effect.provideContext(built, transport)

@@ -27,7 +27,7 @@ export const Pong = 8
 export const Whole = 9
 /** A worker's load report to its gateway. It belongs to no stream. */
 export const Load = 10
-/** An interim response head, which may precede the final one. A peer gets it only from `FeatureLevel.v4` on. */
+/** An interim response head, which may precede the final one. */
 export const Hint = 11
 
 export type Type =

@@ -18,7 +18,7 @@ interface Growth {
 }
 
 export class WindowTuner {
-  /** The largest window that the peer accepts. Releases before 0.5.0 accept no growth. */
+  /** The largest window that the peer accepts. No window grows before its handshake says so. */
   peerWindow = 0
   /** The link's round trip, or 0 if it is too short for windows to matter. */
   roundTripMs = 0

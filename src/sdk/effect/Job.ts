@@ -61,10 +61,6 @@ export interface Job<A> {
   readonly toLayer: <X, E, R>(
     handler: (payload: A, attempt: Attempt) => Effect.Effect<X, E, R>
   ) => Layer.Layer<never, never, Triggers.Requirements<R>>
-}
-
-/** A job that can also be cancelled, as every real one can. */
-export interface Cancellable<A> extends Job<A> {
   /** Cancels a job by its ID. Succeeds with the state that it had, or with `None` if it has expired. Only a `waiting` job
    * is sure not to run, because an attempt is not interrupted. */
   readonly cancel: (id: string) => Effect.Effect<Option.Option<JobState>, EnqueueError, Platform>
@@ -76,7 +72,7 @@ export interface Cancellable<A> extends Job<A> {
  * const Welcome = Job.make("welcome", { payload: Schema.Struct({ to: Schema.String }) })
  * const handler = Welcome.toLayer(({ to }) => Effect.log(`welcoming ${to}`))
  * const send = Welcome.enqueue({ to: "Ada" }, { delay: "1 hour" }) */
-export const make = <A>(name: string, options: Options<A>): Cancellable<A> => {
+export const make = <A>(name: string, options: Options<A>): Job<A> => {
   if (!TypedJobs.isName(name)) throw new TypeError(`"${name}" is not a job name: use ${TypedJobs.nameRule}`)
   const key = Triggers.jobKey(name)
   const codec = Schema.fromJsonString(Schema.toCodecJson(options.payload))
@@ -127,7 +123,6 @@ export const make = <A>(name: string, options: Options<A>): Cancellable<A> => {
   const cancel = Effect.fn(`cancel ${name}`)(function*(id: string) {
     const { cancel: send } = yield* Platform
     const target = yield* findTarget
-    if (send === undefined) return yield* invalid("the provided Platform has no cancel")
     return Option.fromNullOr(yield* Effect.tryPromise({ try: () => send(target, id), catch: toError(true) }))
   })
 

@@ -96,12 +96,6 @@ export interface KvNamespace<A> {
   /** Replaces the lifetime, and returns the new version. A missing key stays missing. */
   readonly touch: (key: string, timeToLive: Duration.Input, options?: Conditions) => Operation<Option.Option<string>>
   readonly remove: (key: string, options?: Conditions) => Operation<void>
-  /** Lists the keys that start with `prefix`, in UTF-8 order. */
-  readonly keys: (prefix?: string) => Stream.Stream<string, NamespaceError, Platform>
-}
-
-/** A namespace with watches, bulk reads and ranges, as every real one has. */
-export interface Watchable<A> extends KvNamespace<A> {
   /** Reads several keys, in their order. Outside a transaction, each is read separately. */
   readonly getAll: (keys: ReadonlyArray<string>) => Operation<ReadonlyArray<Option.Option<A>>>
   /** Emits the value, and then the latest value after each write, removal or expiry. It may skip values, but never goes
@@ -206,7 +200,7 @@ export const make = <A>(
   binding: string,
   schema: Schema.Codec<A, unknown>,
   { consistent, prefix = "" }: Options = {}
-): Watchable<A> => {
+): KvNamespace<A> => {
   const attempt = makeAttempt(binding)
   const codec = Schema.fromJsonString(Schema.toCodecJson(schema))
   const orThrow = (subject: string) =>
@@ -241,7 +235,6 @@ export const make = <A>(
     })
 
   const list = (start: string, { after, limit = Infinity, reverse }: Range, values?: "text") => {
-    // An older node warns about options that it does not know, unless they are undefined.
     const options = { prefix: prefix + start, consistent, after: after && prefix + after, reverse, values }
     const readPage = ({ cursor, left }: { readonly cursor: string; readonly left: number }) =>
       attempt(async (kv) => {
@@ -288,7 +281,7 @@ export const make = <A>(
  * @example
  * const Logins = KvNamespace.counters("DATA", { prefix: "logins/" })
  * const inLastMinute = Logins.increment("ada", 1, { timeToLive: "1 minute" }) */
-export const counters = (binding: string, { consistent, prefix = "" }: Options = {}): Watchable<number> & Counters => ({
+export const counters = (binding: string, { consistent, prefix = "" }: Options = {}): Counters => ({
   ...make(binding, Schema.Int, { consistent, prefix }),
   increment: (key, by, options) => makeAttempt(binding)((kv) => kv.increment(prefix + key, by, toOptions(options)))
 })

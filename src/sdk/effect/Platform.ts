@@ -1,7 +1,7 @@
 /** The service behind jobs and data. An instance, `Node.layer` and `TestFunctions.layer` each provide it. */
 import * as Context from "effect/Context"
 import type { Cancel, Enqueue } from "../Handler.ts"
-import type { Binding } from "../kv/Namespace.ts"
+import type { Transactional } from "../kv/Namespace.ts"
 
 /** Gives access to the cluster's store and job queue. `Job`, `KvNamespace` and `KvStore` are built on it. */
 export class Platform extends Context.Service<Platform, {
@@ -10,11 +10,11 @@ export class Platform extends Context.Service<Platform, {
   /** The URL of the node. */
   readonly server: string
   /** Opens one of the function's bindings. Without a function, it opens a namespace, such as `shop/ORDERS`. */
-  readonly kv: (binding: string) => Binding
+  readonly kv: (binding: string) => Transactional
   /** The same as `context.enqueue`. */
   readonly enqueue: Enqueue
-  /** The same as `context.cancel`. Only a `Platform` that you provide yourself can lack it. */
-  readonly cancel?: Cancel
+  /** The same as `context.cancel`. */
+  readonly cancel: Cancel
 }>()("shoal/functions/Platform") {}
 
 /** Lets a host app or a test act as any function. See `layerAs`. */

@@ -38,13 +38,8 @@ export interface Operations extends Pick<Binding, "delete" | "increment" | "list
   ) => Promise<ReadonlyArray<string | null | undefined>>
 }
 
-const upgraded = (kv: Binding): Transactional => {
-  if ("transaction" in kv) return kv as Transactional
-  throw new KvError("invalid", "transactions and watches need Shoal 0.11.0 on every node")
-}
-
-const alone = (kv: Binding): Operations => ({
-  watch: (key, signal) => upgraded(kv).watch(key, { signal }),
+const alone = (kv: Transactional): Operations => ({
+  watch: (key, signal) => kv.watch(key, { signal }),
   delete: (...values) => kv.delete(...values),
   increment: (...values) => kv.increment(...values),
   list: (options) => kv.list(options),
@@ -109,13 +104,13 @@ const joined = (tx: Transaction, refuse: Run["refuse"]): Operations => {
 }
 
 /** Another binding's write would happen on every attempt, and would not be rolled back. */
-const readOnly = (kv: Binding, { binding, refuse }: Run): Operations => {
+const readOnly = (kv: Transactional, { binding, refuse }: Run): Operations => {
   const write = async () => refuse(`a transaction on ${binding} cannot write to another binding`)
   return { ...alone(kv), delete: write, increment: write, set: write, touch: write, update: write }
 }
 
 /** Returns a binding's operations, as they apply in a fiber's transaction, if it has one. */
-export const select = (kv: Binding, binding: string, current: Run | undefined): Operations => {
+export const select = (kv: Transactional, binding: string, current: Run | undefined): Operations => {
   if (current === undefined) return alone(kv)
   return current.binding === binding ? current.operations : readOnly(kv, current)
 }
@@ -133,7 +128,7 @@ class Rollback<A, E> {
 export const run = async <A, E, R>(
   effect: Effect.Effect<A, E, R>,
   { binding, context, kv, rest, signal }: {
-    readonly kv: Binding
+    readonly kv: Transactional
     readonly binding: string
     readonly context: Context.Context<R>
     readonly signal: AbortSignal
@@ -141,7 +136,7 @@ export const run = async <A, E, R>(
   }
 ): Promise<Exit.Exit<A, E>> => {
   Context.get(context, CurrentTransaction)?.refuse("transactions cannot be nested")
-  const transaction = Reflect.get(upgraded(kv), "transaction")
+  const transaction = Reflect.get(kv, "transaction")
 
   const attempt = async (tx: Transaction): Promise<Exit.Exit<A, E>> => {
     const refusals: Array<KvError> = []

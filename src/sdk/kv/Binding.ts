@@ -86,7 +86,7 @@ const fingerprintOf = (content: Content | undefined): string | undefined =>
   content && Operations.fingerprint(content.value, content.metadata)
 
 /** Reads a key so that the result cannot be stale, without giving the key a new version. A consistent read would not do,
- * because it fails in some states in which writes succeed, such as beside older holders.
+ * because it fails in some states in which writes succeed.
  *
  * The primary rejects a write only after all holders have accepted its batch, even an empty one. This node then knows the
  * current holders, so its next read has every write that was acknowledged before. */
@@ -167,7 +167,6 @@ const touch = async (
 const list = async (send: Send, options: Namespace.ListOptions): Promise<Namespace.Page> => {
   const fields = Operations.list(options)
   const result = await send(fields)
-  Operations.checkPage(fields, result)
   if (result._tag !== "Page") return Operations.reject(result)
   if (fields["withValues"] !== true) return Operations.toPage(result)
 

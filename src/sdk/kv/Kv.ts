@@ -52,7 +52,7 @@ const load = (name: string, credentials: Credentials, path: string | undefined):
 
 /** Passes transactions and watches to the node's binding, which is found on first use. */
 const delegate = (find: () => Partial<Extensions> | undefined): Extensions => {
-  const problem = `transactions and watches need a node with Shoal 0.11.0, and its variable ${KvNames.clientVariable}`
+  const problem = `transactions and watches need the node's variable ${KvNames.clientVariable}`
   let found: Extensions | undefined
   const forward = (method: keyof Extensions) => (...values: ReadonlyArray<unknown>): never => {
     found ??= { ...refuse(() => new KvError("invalid", problem)), ...find() }

@@ -190,12 +190,6 @@ export const list = ({ after: start, consistent, cursor, limit, prefix, reverse,
 
 export const toSeconds = (ms: number): number => Math.floor(ms / 1000)
 
-/** Throws if an older node has ignored an option, so that its page is never taken for the right one. */
-export const checkPage = ({ isReversed, withValues }: Fields, result: Result): void => {
-  if (result._tag !== "Page" || result.isExtended === true || (isReversed !== true && withValues !== true)) return
-  throw new KvError("unavailable", "reverse and values need Shoal 0.11.0 on every node; finish the upgrade")
-}
-
 export const toPage = (page: KvLink.Page, parseJson: (text: string) => unknown = JSON.parse): Page => {
   const keys = page.keys.map(({ expiresAt, key, metadata, text: value }) => ({
     name: key,

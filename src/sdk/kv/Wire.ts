@@ -2,8 +2,7 @@
  * must keep accepting this protocol.
  *
  * Layout, big-endian: ID u32, head length u32, value length u32, the head as JSON, the value. A response has the ID of its
- * request, and responses may come in any order. Since 0.9.0, a head may have a `token`, which replaces that of the
- * connection. An earlier gateway ignores it, so only the node's own copy of the client may send one.
+ * request, and responses may come in any order. A head may have a `token`, which replaces that of the connection.
  *
  * Invariants: M5 (a decoder allocates one frame at most, and a value only once its reader asks for it). */
 import type * as Net from "node:net"

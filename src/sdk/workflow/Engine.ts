@@ -22,7 +22,6 @@ import * as Defaults from "../effect/Defaults.ts"
 import { Platform } from "../effect/Platform.ts"
 import * as Triggers from "../effect/Triggers.ts"
 import { KvError } from "../kv/KvError.ts"
-import type { Transactional } from "../kv/Namespace.ts"
 import * as Delivery from "./Delivery.ts"
 import type * as Execution from "./Execution.ts"
 import { checkAddress, Executions } from "./Executions.ts"
@@ -250,20 +249,19 @@ const checkBinding = ({ keys, kv }: Executions): Effect.Effect<void> =>
     )
   )
 
-const findProblem = ({ name }: Platform["Service"], kv: object): string | undefined => {
+const findProblem = ({ name }: Platform["Service"]): string | undefined => {
   const version = Version.getCurrentVersion()
   if (version.localeCompare("4.2.2", "en", { numeric: true }) < 0) {
     return `Effect 4.2.2 or later, not ${version}: update effect`
   }
-  if (!("transaction" in kv)) return "Shoal 0.11.0 on every node"
   return name === undefined ? "a function to run the workflows: provide Functions.layerAs" : undefined
 }
 
 export const layer = (binding: string): Layer.Layer<WorkflowEngine.WorkflowEngine, never, Platform> =>
   Layer.effect(WorkflowEngine.WorkflowEngine)(Effect.gen(function*() {
     const platform = yield* Platform
-    const kv = platform.kv(binding) as Transactional
-    const problem = findProblem(platform, kv)
+    const kv = platform.kv(binding)
+    const problem = findProblem(platform)
     if (problem !== undefined) return yield* Effect.die(new Error(`Functions.layerWorkflows needs ${problem}`))
 
     const clock = yield* Clock.Clock

@@ -101,7 +101,7 @@ export class MemoryNode {
   }
 
   /** Without a name, a binding belongs to whichever function declares it. */
-  platformOf(name?: string): Omit<Platform["Service"], "kv"> & { readonly kv: (name: string) => Transactional } {
+  platformOf(name?: string): Platform["Service"] {
     const versions = (name === undefined ? [...this.#instances.values()] : [this.find(name)]).map(({ version }) =>
       version
     )

@@ -14,7 +14,7 @@ import * as Envelope from "../../library/wire/Envelope.ts"
 import * as Packet from "../../library/wire/Packet.ts"
 import * as Agenda from "./Agenda.ts"
 import * as Faults from "./Faults.ts"
-import * as Latency from "./Latency.ts"
+import * as LatencySampler from "./LatencySampler.ts"
 import * as Pipes from "./Pipes.ts"
 import * as Plan from "./Plan.ts"
 import * as SimNode from "./SimNode.ts"
@@ -242,7 +242,7 @@ export class Simulation implements Pipes.World {
   /** @internal */
   carry(from: SimNode.SimNode, to: SimNode.SimNode, bytes: number): number {
     const { latency, loss } = this.network
-    let delay = this.uplink(from, bytes) + Latency.draw(latency, this.random)
+    let delay = this.uplink(from, bytes) + LatencySampler.draw(latency, this.random)
     if (loss === 0 && from.egress === 0 && to.ingress === 0) return delay
     for (let left = bytes; left > 0; left -= segmentBytes) {
       for (let wait = firstRetransmission; wait < lastRetransmission && this.isLost(from, to); wait *= 2) delay += wait
@@ -459,7 +459,7 @@ export class Simulation implements Pipes.World {
     if (network.mtu > 0 && size + headerBytes > network.mtu) return count(this.undelivered, "mtu")
     const copies = network.duplicate > 0 && Prng.float(random) < network.duplicate ? 2 : 1
     for (let copy = 0; copy < copies; copy++) {
-      let delay = queued + Latency.draw(network.latency, random)
+      let delay = queued + LatencySampler.draw(network.latency, random)
       if (network.reorder > 0 && Prng.float(random) < network.reorder) delay += network.reorderBy * Prng.float(random)
       if (this.isLost(node, target)) count(this.undelivered, "loss")
       else if (!this.reaches(node, target)) count(this.undelivered, "cut")

@@ -2,6 +2,7 @@ import { assert, describe, it } from "@effect/vitest"
 import { Clock, Context, Effect, Exit, Fiber, Latch, Layer, Logger, References, Scope } from "effect"
 import { TestClock } from "effect/testing"
 import { Mailbox } from "../../../src/index.ts"
+import { Inbox } from "../../../src/library/actor/Inbox.ts"
 import * as PriorityLane from "../../../src/library/actor/PriorityLane.ts"
 
 type Message =
@@ -321,7 +322,7 @@ describe("Mailbox.ask", () => {
 
 it.effect("does not report a failure when its owner closes it", () =>
   Effect.gen(function*() {
-    const inbox = yield* Mailbox.Inbox.make<number>({})
+    const inbox = yield* Inbox.make<number>({})
     let failures = 0
     yield* inbox.supervise(Effect.asVoid(inbox.wait), () => Effect.sync(() => void failures++))
     yield* TestClock.adjust(1)

@@ -18,6 +18,7 @@ import { ClusterRpc } from "../../../src/library/cluster/ClusterRpc.ts"
 import * as ClusterServer from "../../../src/library/cluster/ClusterServer.ts"
 import * as ControlServer from "../../../src/library/cluster/ControlServer.ts"
 import * as Reign from "../../../src/library/cluster/election/Reign.ts"
+import * as ManagerLayer from "../../../src/library/cluster/ManagerLayer.ts"
 import * as RoutingTable from "../../../src/library/cluster/routing/RoutingTable.ts"
 import type * as ClusterState from "../../../src/library/cluster/state/ClusterState.ts"
 import * as NodeMeta from "../../../src/library/cluster/state/NodeMeta.ts"
@@ -300,7 +301,7 @@ export class ControlWorld {
     const store = this.stores.get(node.id) ??
       Layer.succeedContext(Effect.runSync(Effect.scoped(Layer.build(Store.layerMemory))))
     this.stores.set(node.id, store)
-    const manager = ClusterManager.layer({
+    const manager = ManagerLayer.layer({
       joining,
       onEpoch: (next) => {
         epoch = next

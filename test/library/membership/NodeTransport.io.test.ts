@@ -10,6 +10,7 @@ import type * as Socket from "effect/socket/Socket"
 import * as Stream from "effect/Stream"
 import * as Net from "node:net"
 import * as NodeTransport from "../../../src/library/member/NodeTransport.ts"
+import * as SocketTransport from "../../../src/library/member/SocketTransport.ts"
 import type * as Config from "../../../src/library/membership/Config.ts"
 import * as Membership from "../../../src/library/membership/Membership.ts"
 import * as Transport from "../../../src/library/membership/Transport.ts"
@@ -159,7 +160,7 @@ describe("Membership on real loopback sockets", () => {
       }
 
       const socket = yield* Effect.scoped(Effect.gen(function*() {
-        const transport = NodeTransport.make({ ...Tcp.plain, createServer })
+        const transport = SocketTransport.make({ ...Tcp.plain, createServer })
         const { address } = yield* transport.listen({ host: "127.0.0.1", port: 0 })
         Net.connect(address).resume()
         return yield* Deferred.await(accepted)

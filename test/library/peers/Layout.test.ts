@@ -19,7 +19,7 @@ const frames: ReadonlyArray<readonly [string, unknown]> = [
 ]
 
 describe("The binary RPC layout", () => {
-  it.effect("is compatible with release 0.1.0 in both directions", () =>
+  it.effect("is compatible with Effect 4.1.0 in both directions", () =>
     Effect.gen(function*() {
       const serialization = yield* library
       assert.strictEqual(Layout.digest(serialization), "92eecfecdc835a31")

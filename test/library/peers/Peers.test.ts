@@ -84,20 +84,17 @@ const answerTo = (spoken: ReadonlyArray<string>, { logs = [], serves = true }: L
 }
 
 describe("The negotiated serialization", () => {
-  it.effect("is binary when layouts match, including under its 0.1.0 name", () =>
+  it.effect("is binary when layouts match", () =>
     Effect.gen(function*() {
-      const [binary, json] = yield* Peers.serializations
-      assert.lengthOf(binary?.names ?? [], 2)
-      for (const name of binary?.names ?? []) {
-        const hello = answerTo([name, "ndjson"])
-        assert.deepStrictEqual([hello.serializations, hello.refused], [[name], undefined])
-      }
-      assert.include(binary?.names ?? [], "binary+look-ups/effect-4.1.0")
-      assert.deepStrictEqual(json?.names, ["ndjson"])
+      const names = (yield* Peers.serializations).map(({ name }) => name)
+      // The names that 0.11.0 offers.
+      assert.deepStrictEqual(names, ["binary+look-ups/92eecfecdc835a31", "ndjson"])
+      const hello = answerTo(names)
+      assert.deepStrictEqual([hello.serializations, hello.refused], [names.slice(0, 1), undefined])
     }))
 
   it("is JSON when layouts differ", () => {
-    const other = Peers.serializationsOf("0123456789abcdef").flatMap(({ names }) => names)
+    const other = Peers.serializationsOf("0123456789abcdef").map(({ name }) => name)
     assert.deepStrictEqual(other, ["binary+look-ups/0123456789abcdef", "ndjson"])
     assert.deepStrictEqual(answerTo(other).serializations, ["ndjson"])
   })

@@ -77,6 +77,49 @@ describe("Codec.binary", () => {
     assert.strictEqual(first.buffer.byteLength, first.length)
   })
 
+  it("exchanges the same bytes as 0.11.0", () => {
+    const [a, b] = [Member.id("a"), Member.id("b")]
+    const lane = { origin: a, bootId: 1, lane: 0 }
+    const recorded: ReadonlyArray<readonly [Message.Message, string]> = [
+      [
+        alive,
+        "52200aa4915118819de6cc14f68180808080409895c59a1616b1aa82f93d947cf8d6d4ff57093132372e302e302e3180ae8dce1b076e6f" +
+        "64652d3132d9e7b38b3c80a0abfef962c0f5c9ff4000d9efc8834402"
+      ],
+      [
+        { _tag: "Ping", seq: 1, target: a, from: b, bootId: 2, digest: 3 },
+        "26200a7ac32f4b819de6cc1404c0849198190161a887b0f34a0162e1bbe1c96402e9dd8ac97c06"
+      ],
+      [{ _tag: "Ack", seq: 1, digest: 2 ** 31 }, "16200af217cf24e1bbe1c96402e9dd8ac97c8080808010"],
+      [
+        {
+          _tag: "Broadcast",
+          ...lane,
+          seq: 2,
+          kind: "deploy",
+          key: "",
+          payload: Uint8Array.of(3),
+          age: 200,
+          toAll: true
+        },
+        "44200adea396ae819de6cc1402e199a990169003a8faeec3190103e086b9853400f982c7ba3700e1bbe1c9640498a4fcc46c066465706c" +
+        "6f79f8a4f3df6c0161fcad92e777"
+      ]
+    ]
+    for (const [message, hex] of recorded) {
+      assert.strictEqual(Buffer.from(Codec.binary.encode(message)).toString("hex"), hex)
+      assert.deepStrictEqual(Codec.binary.decode(Uint8Array.from(Buffer.from(hex, "hex"))), Result.succeed(message))
+    }
+  })
+
+  it("decodes bytes that stay intact when the socket reuses its buffer", () => {
+    const message = { ...alive, meta: Uint8Array.of(1, 2, 3) }
+    const bytes = Codec.binary.encode(message)
+    const decoded = Codec.binary.decode(bytes)
+    bytes.fill(0)
+    assert.deepStrictEqual(decoded, Result.succeed(message))
+  })
+
   it("encodes Ping in under 70 bytes and Alive in under 90", () => {
     const { bootId, id } = alive
     assert.isBelow(

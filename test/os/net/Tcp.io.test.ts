@@ -9,7 +9,7 @@ import * as Net from "node:net"
 import * as Path from "node:path"
 import * as Tls from "node:tls"
 import * as NodeCipher from "../../../src/library/member/NodeCipher.ts"
-import * as NodeTransport from "../../../src/library/member/NodeTransport.ts"
+import * as SocketTransport from "../../../src/library/member/SocketTransport.ts"
 import * as ClusterKey from "../../../src/library/membership/ClusterKey.ts"
 import * as Keyring from "../../../src/library/membership/Keyring.ts"
 import { type DialOptions, HandshakeFailed } from "../../../src/library/membership/Transport.ts"
@@ -51,7 +51,7 @@ const echo = (tcp: Tcp.Tcp) =>
 /** Sends a word and returns its echo, or the error. */
 const ask = (socket: Net.Socket) =>
   Effect.callback<string, NodeJS.ErrnoException>((resume) => {
-    socket.on("error", (error) => resume(Effect.fail(NodeTransport.openFailure(error))))
+    socket.on("error", (error) => resume(Effect.fail(SocketTransport.openFailure(error))))
     socket.on("close", () => resume(Effect.fail(Object.assign(new Error("closed"), { code: "CLOSED" }))))
     socket.on("data", (chunk) => resume(Effect.succeed(chunk.toString())))
     socket.write("hello")
@@ -167,8 +167,8 @@ describe("Connections with a cluster key", () => {
 
   it("distinguish a refused connection from a rejected key", () => {
     const gone = Object.assign(new Error("connect ECONNREFUSED"), { code: "ECONNREFUSED" })
-    assert.strictEqual(NodeTransport.openFailure(gone), gone)
-    const reset = NodeTransport.openFailure(Object.assign(new Error("reset"), { code: "ECONNRESET" }))
+    assert.strictEqual(SocketTransport.openFailure(gone), gone)
+    const reset = SocketTransport.openFailure(Object.assign(new Error("reset"), { code: "ECONNRESET" }))
     assert.isTrue(isHandshake(reset) && reset.reason === "closed")
   })
 })
@@ -186,7 +186,7 @@ describe("A TLS handshake with a stalled peer", () => {
           })
       })
       yield* Effect.addFinalizer(() => Effect.sync(() => sockets.forEach((socket) => socket.destroy())))
-      const socket = yield* NodeTransport.make(tcp).dial({ host: "127.0.0.1", port }, options)
+      const socket = yield* SocketTransport.make(tcp).dial({ host: "127.0.0.1", port }, options)
       return yield* Effect.isSuccess(socket.reader)
     },
     Effect.scoped,

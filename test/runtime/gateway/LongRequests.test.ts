@@ -3,7 +3,6 @@ import { describe, expect, it } from "@effect/vitest"
 import { once } from "node:events"
 import type * as Http from "node:http"
 import type * as Manifest from "../../../src/contract/Manifest.ts"
-import * as FeatureLevel from "../../../src/library/cluster/state/FeatureLevel.ts"
 import * as Clock from "../../../src/os/Clock.ts"
 import type * as Mux from "../../../src/runtime/mux/Mux.ts"
 import * as Fakes from "./Fakes.ts"
@@ -36,7 +35,6 @@ describe.each(["local", "forwarded"])("a %s call", (route) => {
       options: { singleInstance: true as const, ...kind === "handler" ? {} : { runtime: "process" as const } }
     }]
     const nodes = await Nodes.simulate({ functions, handler, count: 2, tuning: { sweepMs } })
-    nodes.cluster.members.forEach((member) => Object.assign(member, { level: FeatureLevel.current }))
     nodes.push()
     const node = route === "local" ? nodes.first : nodes.second
     const call = (path = "/") => Nodes.call(node, `/function/app${path}`)

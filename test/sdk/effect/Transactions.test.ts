@@ -85,7 +85,7 @@ it.effect("streams the entries of a range, across pages", () =>
   }).pipe(Effect.provide(platform)))
 
 it("says how to ask for transactions", async () => {
-  const fetch = (_: Request, { SHOP }: { SHOP: ReturnType<TestFunctions.Started["kv"]> }) =>
+  const fetch = (_: Request, { SHOP }: { SHOP: ReturnType<TestFunctions.Harness["kv"]> }) =>
     SHOP.transaction((tx) => tx.put("a", "")).then(() => new Response(), ({ message }) => new Response(message))
   await using functions = await TestFunctions.start({ app: { handler: { fetch }, kv: ["SHOP"] } })
   expect(await (await functions.fetch("app")).text()).toContain(`set "transactions": true`)

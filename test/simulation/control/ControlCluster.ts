@@ -17,6 +17,7 @@ import * as ClusterManager from "../../../src/library/cluster/ClusterManager.ts"
 import { ClusterRpc } from "../../../src/library/cluster/ClusterRpc.ts"
 import * as ClusterServer from "../../../src/library/cluster/ClusterServer.ts"
 import * as ControlServer from "../../../src/library/cluster/ControlServer.ts"
+import * as ManagerLayer from "../../../src/library/cluster/ManagerLayer.ts"
 import type * as ClusterState from "../../../src/library/cluster/state/ClusterState.ts"
 import * as NodeMeta from "../../../src/library/cluster/state/NodeMeta.ts"
 import * as Store from "../../../src/library/cluster/Store.ts"
@@ -279,7 +280,7 @@ export class ControlCluster {
       watcher.born(process, state)
       const doors: Doors.Doors = { process, actor: bare, state, mutant, watcher }
       const actor = Doors.actor(doors)
-      const managers = yield* Layer.build(ClusterManager.layerActor).pipe(
+      const managers = yield* Layer.build(ManagerLayer.layerActor).pipe(
         Effect.provideContext(Context.make(ClusterActor.ClusterActor, actor))
       )
       const manager = Doors.manager(Context.get(managers, ClusterManager.ClusterManager), doors)

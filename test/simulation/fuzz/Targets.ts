@@ -31,7 +31,6 @@ import * as DomainPattern from "../../../src/platform/domains/DomainPattern.ts"
 import * as Hop from "../../../src/runtime/gateway/forward/Hop.ts"
 import * as Frame from "../../../src/runtime/mux/Frame.ts"
 import * as Mux from "../../../src/runtime/mux/Mux.ts"
-import * as CompactLookup from "../../library/peers/CompactLookup.ts"
 import * as Messages from "../../library/wire/Messages.ts"
 import * as Mutation from "./Mutation.ts"
 
@@ -237,7 +236,7 @@ const hello: Target = {
   })
 }
 
-/** Lookup frames interleaved with RPC frames. */
+/** Binary RPC frames. */
 const calls: Target = {
   name: "calls",
   weight: 4,
@@ -245,10 +244,8 @@ const calls: Target = {
     const binary = Effect.runSync(Effect.provide(RpcSerialization.RpcSerialization, FrameParser.layer))
     const one = (): Uint8Array => {
       const id = Prng.below(random, 100)
-      const isShort = Prng.below(random, 2) === 0
-      const short = isShort ? CompactLookup.encode(id, { version: "a".repeat(id), live: id }) : undefined
       const message = { _tag: "Request", id, tag: "Other", payload: new Uint8Array(id), headers: [] }
-      return short ?? Uint8Array.from(Buffer.from(binary.makeUnsafe().encode(message) ?? ""))
+      return Uint8Array.from(Buffer.from(binary.makeUnsafe().encode(message) ?? ""))
     }
     return {
       corpus: many(() => Uint8Array.from(many(one, 1 + Prng.below(random, 4)).flatMap((bytes) => [...bytes]))),
@@ -396,7 +393,7 @@ const hopRequest = fromOptional("hop-request", (random) =>
     hops: Prng.below(random, 3),
     path: ["n1"],
     large: false
-  }, Prng.below(random, 2) === 0), Hop.decodeRequest)
+  }), Hop.decodeRequest)
 
 const hopTrailer = fromOptional(
   "hop-trailer",

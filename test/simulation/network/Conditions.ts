@@ -98,12 +98,13 @@ const joinTogether = Effect.fnUntraced(function*(
 })
 
 /** One of five members loses its link again and again for a minute. */
-const flapping: Condition = Effect.fnUntraced(function*(run, check) {
+const flap = Effect.fnUntraced(function*(run: Trial.Run, check: Check, believers: string) {
   const random = Prng.make(run.seed)
   const { down, up } = run.seed % 2 === 0 ? { down: 400, up: 100 } : { down: 6000, up: 300 }
   const jitter = Prng.below(random, 2) / 2
   const { cluster, start, startAll } = yield* Trial.make(run, {
     isBare: run.seed % 3 === 0,
+    believers,
     membership: run.seed % 3 === 1 ? { minorityTimeout: "10 seconds" } : {}
   })
   const healthy = yield* startAll("abcd")
@@ -127,6 +128,11 @@ const flapping: Condition = Effect.fnUntraced(function*(run, check) {
   }
   yield* TestClock.adjust("10 seconds")
 })
+
+const flapping: Condition = (run, check) => flap(run, check, "")
+
+/** The same among members that believe every verdict, and so depend on the flapping member to withhold its own. */
+const flappingAmongBelievers: Condition = (run, check) => flap(run, check, "abcd")
 
 /** The master and its replicas fail together. The seed picks one of the three documented ways to end the wait. */
 const lostHolders: Condition = Effect.fnUntraced(function*(run, check) {
@@ -221,6 +227,7 @@ const conditions = {
   "scale-up": scaleUp,
   "slow-scale-up": slowScaleUp,
   flapping,
+  "flapping-among-believers": flappingAmongBelievers,
   "zone-outage": Interruptions.zoneOutage,
   "rival-master": Interruptions.rivalMaster,
   "paused-caller": Interruptions.pausedCaller,

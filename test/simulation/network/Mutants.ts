@@ -119,14 +119,14 @@ const bugs: Readonly<Record<string, Bug>> = {
     replacement: "true"
   },
   "unreliable-verdict": {
-    only: "flapping",
+    only: "flapping-among-believers",
     violates: "accurate",
     file: "swim/Judge.ts",
     original: "Verdicts.isReliable(core.awareness, suspicion.accusers.length)",
     replacement: "true"
   },
   "verdict-in-correction": {
-    only: "flapping",
+    only: "flapping-among-believers",
     violates: "accurate",
     file: "swim/Rumor.ts",
     original: "Outgoing.reply(core, stateOf(core, row))",

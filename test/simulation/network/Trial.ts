@@ -33,6 +33,8 @@ export type Condition = (run: Run, check: Check) => Effect.Effect<void, Error, S
 export interface Options {
   readonly membership?: Partial<MembershipConfig.Options>
   readonly startEmptyAfter?: number | undefined
+  /** The one-letter names of the members that run without `askFirst`. */
+  readonly believers?: string
   /** Runs only the membership. */
   readonly isBare?: boolean
   /** Leaves the addresses of the seed's name to the caller. */
@@ -55,7 +57,7 @@ export const rpcPort = 7001
 
 export const make = Effect.fnUntraced(function*(
   { releaseOf, seed, verbose }: Run,
-  { isBare, isUnlisted, membership, startEmptyAfter }: Options = {}
+  { believers = "", isBare, isUnlisted, membership, startEmptyAfter }: Options = {}
 ): Effect.fn.Return<Trial, never, Scope.Scope> {
   const lines: Array<{ readonly name: string; readonly line: string }> = []
   const losses: Array<Handover.Loss["reason"]> = []
@@ -75,7 +77,13 @@ export const make = Effect.fnUntraced(function*(
     const map = isBare === true
       ? Layer.mock(Prices, {})
       : Layer.provide(release.Handover.layerMap(Prices, options), roles)
-    const member = Releases.member(release, ip, { name, join: [`${seedName}:${Releases.port}`], ...membership })
+    const join = [`${seedName}:${Releases.port}`]
+    const member = Releases.member(release, ip, {
+      name,
+      join,
+      params: { askFirst: !believers.includes(name) },
+      ...membership
+    })
     return Layer.provide(Layer.provideMerge(map, member), Logger.layer([logger]))
   }
 

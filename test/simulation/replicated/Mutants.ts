@@ -115,7 +115,13 @@ const ofContract: Readonly<Record<string, Bug<Contract.Name, Trial.Property>>> =
     ""
   ),
   "silent-failover": mutant("crash", "reported", "replicated/Recovery", "if (isInDoubt) yield*", "if (false) yield*"),
-  "silent-conflict": mutant("lone-seed", "reported", "replicated/Recovery", "return loser.epoch === 0", "return true"),
+  "silent-conflict": mutant(
+    "lone-seed",
+    "reported",
+    "replicated/Recovery",
+    "this.writer.commit(loser)",
+    "this.writer.commit(loser); if (true) return Effect.void"
+  ),
   "stale-cache": mutant("transfer", "converges", "replicated/Table", "this.cached.has(entry.key)", "false")
 }
 
@@ -202,7 +208,6 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
     violates: "survives",
     edits: [
       { file: "src/library/replicated/Forwarder.ts", original: "seen.add(", replacement: "own.add(" },
-      { file: "src/library/replicated/Forwarder.ts", original: "isRead ? seen : own", replacement: "own" },
       { file: "src/library/replicated/Writer.ts", original: "if (isTracked)", replacement: "if (false)" }
     ]
   },

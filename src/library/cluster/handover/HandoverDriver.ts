@@ -154,7 +154,7 @@ const receive = (plane: ControlPlane, { from, message, now }: Of<"HandoverReceiv
   out.push({
     _tag: "SendHandover",
     to: from,
-    message: { _tag: "Abort", reign, attempt, reason: HandoverMessage.leavingReason, isLeaving: true }
+    message: { _tag: "Abort", reign, attempt, reason: "the node is leaving", isLeaving: true }
   })
 }
 

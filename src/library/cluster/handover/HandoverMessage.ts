@@ -39,12 +39,7 @@ export const isValid = (message: Message): boolean => {
     marks.every(([part, mark]) => part.length <= maxMark && mark.length <= maxMark)
 }
 
-/** The reason with which a node that is shutting down refuses a handover. Releases before 0.6.0 recognize such a refusal
- * by this text and send nothing else, so it must not change. */
-export const leavingReason = "the node is leaving"
-
-export const isFromLeaver = (message: Message): boolean =>
-  message._tag === "Abort" && (message.isLeaving ?? message.reason === leavingReason)
+export const isFromLeaver = (message: Message): boolean => message._tag === "Abort" && message.isLeaving === true
 
 const maxReason = 300
 export const maxMarks = 16

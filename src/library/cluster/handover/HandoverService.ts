@@ -153,8 +153,7 @@ const make: Effect.Effect<Handover["Service"], never, ClusterActor> = Effect.gen
 /** The default implementation, including any override from `replace`. */
 export const layerActor: Layer.Layer<Handover, never, ClusterActor> = Layer.effect(Handover, make)
 
-/** Returns the service from the context, or creates one if it is missing.
- * @internal */
+/** Returns the service from the context, or creates one if it is missing. */
 export const current: Effect.Effect<Handover["Service"], never, ClusterActor> = Effect.flatMap(
   Effect.serviceOption(Handover),
   Option.match({ onNone: () => make, onSome: Effect.succeed })

@@ -1,8 +1,7 @@
 /** Carries lease requests and responses between candidates and voters.
  *
- * Release 0.2.0 does not support batches and expects a separate JSON message for each election. A candidate
- * therefore sends JSON until the voter reports that it supports batches. A voter responds in the same format as the
- * request. */
+ * Requests travel in batches. A candidate on 0.11.0 opens with a JSON message for each election, so a voter also
+ * answers those, in the same format. */
 import * as Arr from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -11,8 +10,7 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Broadcast from "../../membership/Broadcast.ts"
 import { Membership } from "../../membership/Membership.ts"
-import { type BootId, type MemberId, MemberIdSchema } from "../../swim/Member.ts"
-import type { Roster } from "./Roster.ts"
+import { type MemberId, MemberIdSchema } from "../../swim/Member.ts"
 import * as VoteBatch from "./VoteBatch.ts"
 import * as Voter from "./Voter.ts"
 
@@ -36,9 +34,8 @@ const Answer = Broadcast.define({
     granted: Schema.Boolean,
     holder: Schema.optionalKey(MemberIdSchema),
     left: Schema.Finite,
-    /** Set to the voter's boot ID if it supports batches. The boot ID ties this support to one process, because the
-     * voter could restart on an older release. */
-    batches: Schema.optionalKey(Schema.Finite)
+    /** The voter's boot ID, which tells the candidate to send batches from now on. */
+    batches: Schema.Finite
   })
 })
 
@@ -71,16 +68,10 @@ const batchSize = 80
 const maxWaiting = 4
 const concurrently = { concurrency: "unbounded", discard: true } as const
 
-export interface Request extends Voter.LeaseRequest {
-  /** The text that `election` is derived from. */
-  readonly key: string
-}
-
 export interface Options {
   readonly voters: ReadonlyArray<MemberId>
   /** Hash of the voter list and the lease. */
   readonly settings: number
-  readonly roster: Roster
   /** Whether this member currently votes. */
   readonly votes: () => boolean
   readonly onAsk: (ask: Voter.LeaseRequest, from: MemberId) => Voter.LeaseResponse | undefined
@@ -89,18 +80,17 @@ export interface Options {
 
 export interface VoteChannel {
   /** Sends requests to every voter. Completes when each is acknowledged or undeliverable. */
-  readonly ask: (requests: ReadonlyArray<Request>) => Effect.Effect<void>
+  readonly ask: (requests: ReadonlyArray<Voter.LeaseRequest>) => Effect.Effect<void>
   /** Handles incoming messages until the membership ends. */
   readonly run: Effect.Effect<void>
 }
 
 export const make = Effect.fnUntraced(function*(
-  { onAnswer, onAsk, roster, settings, voters, votes }: Options
+  { onAnswer, onAsk, settings, voters, votes }: Options
 ): Effect.fn.Return<VoteChannel, never, Membership | Scope.Scope> {
   const { messages, self, send } = yield* Membership
   const { bootId } = yield* self
   const fork = Effect.forkIn(yield* Effect.scope)
-  const batchReaders = new Map<MemberId, BootId>()
   const sendBatches = <A>(
     to: MemberId,
     kind: Broadcast.Broadcast<VoteBatch.Batch<A>>,
@@ -116,14 +106,7 @@ export const make = Effect.fnUntraced(function*(
             : Effect.void),
       concurrently
     )
-  const senders = voters.map((voter) => {
-    const sendOne = ({ key, ...ask }: Request) => Effect.ignore(send(voter, Ask, { ...ask, election: key, settings }))
-    return limited((requests) =>
-      batchReaders.get(voter) === roster.bootId(voter)
-        ? sendBatches(voter, Asks, requests)
-        : Effect.forEach(requests, sendOne, concurrently)
-    )
-  })
+  const senders = voters.map((voter) => limited((requests) => sendBatches(voter, Asks, requests)))
   const vote = (ask: Voter.LeaseRequest, from: MemberId, theirs: number) => {
     if (!votes()) return undefined
     return theirs === settings ? onAsk(ask, from) : Voter.refuse(ask)
@@ -144,11 +127,6 @@ export const make = Effect.fnUntraced(function*(
         (batch, from) =>
           fork(sendBatches(from, Answers, batch.entries.flatMap((ask) => vote(ask, from, batch.settings) ?? [])))
       ),
-      read(Answer, (answer, from) =>
-        Effect.sync(() => {
-          if (answer.batches !== undefined && voters.includes(from)) batchReaders.set(from, answer.batches)
-          onAnswer(answer, from, answer.settings === settings)
-        })),
       read(
         Answers,
         (batch, from) =>
@@ -161,7 +139,7 @@ export const make = Effect.fnUntraced(function*(
 /** Keeps requests from piling up for a voter that does not acknowledge them. */
 const limited = (send: VoteChannel["ask"]): VoteChannel["ask"] => {
   const waiting = new Map<number, number>()
-  const count = (requests: ReadonlyArray<Request>, change: number): void => {
+  const count = (requests: ReadonlyArray<Voter.LeaseRequest>, change: number): void => {
     for (const { election } of requests) {
       const total = (waiting.get(election) ?? 0) + change
       if (total > 0) waiting.set(election, total)

@@ -67,7 +67,6 @@ export const make = Effect.fnUntraced(function*(
   const channel = yield* VoteChannel.make({
     voters: options.voters,
     settings,
-    roster,
     votes: () => own !== undefined && excluded?.vacancy === undefined,
     onAsk: (ask, from) => own && judge(own, ask, { from, now: now() }),
     onAnswer: (answer, from, hasSameSettings) => {
@@ -79,7 +78,7 @@ export const make = Effect.fnUntraced(function*(
     }
   })
 
-  const requests: Array<VoteChannel.Request> = []
+  const requests: Array<Voter.LeaseRequest> = []
   const step = (election: Election, self: Member, older: number): Effect.Effect<void> => {
     const { machine } = election
     if (excluded !== undefined || self.status === "left") {
@@ -172,10 +171,7 @@ export const make = Effect.fnUntraced(function*(
 const requestOf = (
   { machine: { candidate, fence, time }, name }: Election,
   wish: Voter.LeaseAction
-): VoteChannel.Request => {
-  const key = keyOf(name)
-  return { key, election: VoteBatch.electionId(key), candidate, wish, at: time, fence }
-}
+): Voter.LeaseRequest => ({ election: VoteBatch.electionId(keyOf(name)), candidate, wish, at: time, fence })
 
 const endOf = (change: Change): MemberId | undefined =>
   change._tag === "Left" || change._tag === "Failed" || change._tag === "Replaced" ? change.member.id : undefined

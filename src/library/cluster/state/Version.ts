@@ -10,7 +10,7 @@ export const Version = Schema.Struct({
   /** The epoch of the latest write. */
   epoch: Schema.Finite,
   /** The masters whose batches the copy includes or supersedes, latest first, each with the sequence number of its
-   * last write. Releases before 0.6.0 count batches instead. */
+   * last write. */
   writers: Schema.Array(Schema.Tuple([Schema.String, Schema.Finite])),
   /** The highest sequence number among the masters that no longer fit in `writers`. */
   forgotten: Schema.optionalKey(Schema.Finite)
@@ -33,12 +33,12 @@ export const isWritten = (self: Version | undefined): self is Version => self !=
 /** Names the latest batch. The initial value has the empty mark. */
 export const mark = ({ writers }: Version): string => writers[0]?.join(":") ?? ""
 
-/** Reads a mark, which is all that a 0.4.0 member sends. State that such a member wrote counts as the oldest. A
- * mark that it only passes on is assumed to share the origin of `own`. */
-export const fromMark = (text: string, own: Version | undefined, epoch = 0): Version => {
-  const [writer = "", count] = text.split(":")
-  if (!Number.isSafeInteger(Number(count))) return initial
-  return { origin: writer.includes(".") && isWritten(own) ? own.origin : 0, epoch, writers: [[writer, Number(count)]] }
+/** Returns a version with only the write that a mark names. It serves for `contains`, and has no origin or epoch. */
+export const fromMark = (text: string): Version => {
+  const [writer = "", sequence] = text.split(":")
+  return Number.isSafeInteger(Number(sequence))
+    ? { origin: 0, epoch: 0, writers: [[writer, Number(sequence)]] }
+    : initial
 }
 
 export const sequenceOf = ({ writers }: Version, writer: string): number =>

@@ -21,9 +21,6 @@ export interface FlushPeer {
   heardAt: number
   /** When we last sent it broadcasts. */
   sentAt: number
-  /** Releases before 0.4.0 report only the highest broadcast that they have, and may have gaps below it. Their reports
-   * count from this time on, which leaves them time to request those gaps. */
-  trustedAt: number
 }
 
 /** The second phase tells peers that we have left. Only `Leaving` writes it. */

@@ -48,7 +48,7 @@ export const rulesOf = ({ limits, options }: Pick<Link.Version, "limits" | "opti
   const { drainMs, idleMs = defaultIdleMs, streams } = options?.connections ?? {}
   const isDefault = limits.timeoutMs === defaultTimeoutMs && limits.maxTimeoutMs === undefined
   const isApp = options?.runtime === "process"
-  // Earlier releases let an app's active response outlast a timeout that was set to the default value.
+  // An app's active response outlasts a timeout that was set to the default value.
   const ofSetTimeout = isApp && limits.timeoutMs === defaultTimeoutMs ? "active" : "none"
   return {
     timeoutMs: limits.timeoutMs + (isDefault && isApp ? longPollSlackMs : 0),

@@ -1,7 +1,7 @@
 /** Finds out which kind of server an app uses, wherever it runs. See `UploadPolicy.Server`.
  *
  * The node that runs the app knows whether it has an event loop, and answers that question itself. Only the server's
- * name takes a real request, `OPTIONS /`. Nodes older than 0.6.0 pass both questions to the app. */
+ * name takes a real request, `OPTIONS /`. */
 import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
 import * as Mux from "../../mux/Mux.ts"
 import { Call, type CallInfo, type Pool } from "../dispatch/Call.ts"

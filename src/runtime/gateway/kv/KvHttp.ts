@@ -166,7 +166,6 @@ export const serve = async (response: Http.ServerResponse, session: KvSession, c
     if (socket.destroyed) throw new KvError("unavailable", "the connection was closed")
     const value = head._tag === "Put" || head._tag === "Commit" ? await readValue(response, session, size) : noValue
     const result = await new Promise<Operations.Result>((done) => void closed.then(session.run(head, value, done)))
-    Operations.checkPage({ ...head }, result)
     return result._tag === "Oversized" && head._tag === "Get" ? run(Operations.enlarge(head, result)) : result
   }
   session.share.requests++

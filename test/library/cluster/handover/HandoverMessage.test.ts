@@ -5,8 +5,8 @@ import * as Member from "../../../../src/library/swim/Member.ts"
 const reign = { epoch: 1, id: Member.id("a"), bootId: 1, startedAt: 1, predecessor: undefined, witnesses: 0 }
 const abort = { _tag: "Abort", reign: { ...reign, kind: "plain" }, attempt: 1 } as const
 
-it("recognizes a leaving node by its flag, or by the text that older releases send and expect", () => {
+it("recognizes a leaving node by its flag, and not by its words", () => {
   assert.isTrue(HandoverMessage.isFromLeaver({ ...abort, reason: "any words", isLeaving: true }))
-  assert.isTrue(HandoverMessage.isFromLeaver({ ...abort, reason: "the node is leaving" }))
+  assert.isFalse(HandoverMessage.isFromLeaver({ ...abort, reason: "the node is leaving" }))
   assert.isFalse(HandoverMessage.isFromLeaver({ ...abort, reason: "the state does not match the schema" }))
 })

@@ -1,41 +1,22 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Layer from "effect/Layer"
+import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as TestClock from "effect/testing/TestClock"
 import * as Leader from "../../../../src/library/cluster/Leader.ts"
 import * as VoteBatch from "../../../../src/library/cluster/leader/VoteBatch.ts"
+import * as Broadcast from "../../../../src/library/membership/Broadcast.ts"
 import { Membership } from "../../../../src/library/membership/Membership.ts"
 import { id } from "../../../../src/library/swim/Member.ts"
 import * as Prng from "../../../../src/library/swim/Prng.ts"
 import * as TestCluster from "../../../../src/testing/TestCluster.ts"
 
-/** Like release 0.2.0, a member on this layer neither reads batches nor offers to. */
-const withoutBatches = Layer.effect(
-  Membership,
-  Membership.useSync((real) =>
-    Membership.of({
-      ...real,
-      messages: (kind) => kind.name === "shoal/leader/asks" ? Stream.never : real.messages(kind),
-      send: (to, kind, value) => {
-        const copy = { ...value }
-        Reflect.deleteProperty(Object(copy), "batches")
-        return real.send(to, kind, copy)
-      }
-    })
-  )
-)
-
 /** Three voters, of which `a` campaigns in `count` elections. */
 const start = Effect.fnUntraced(function*(count: number, padding = "") {
-  const old = new Set<string>()
   const terms = { started: 0, ended: 0 }
   const cluster = yield* TestCluster.make({
     membership: ({ name }) => padding === "" ? {} : { name: name + padding, datagramBudget: 1200 },
-    layer: ({ name }) => {
-      const leader = Leader.layerVoters({ voters: ["a", "b", "c"].map((voter) => voter + padding) })
-      return old.has(name) ? Layer.provide(leader, withoutBatches) : leader
-    }
+    layer: Leader.layerVoters({ voters: ["a", "b", "c"].map((voter) => voter + padding) })
   })
   const [a] = yield* cluster.startAll(["a", "b", "c"])
   yield* TestClock.adjust("5 seconds")
@@ -44,7 +25,7 @@ const start = Effect.fnUntraced(function*(count: number, padding = "") {
     yield* a.fork(Effect.delay(Leader.run(`import-${i}`, work), i === 0 ? 0 : 130 * (1 + i % 7)))
   }
   yield* TestClock.adjust("4 seconds")
-  return { a, cluster, old, terms }
+  return { a, cluster, terms }
 })
 
 describe("Batched leases", () => {
@@ -68,15 +49,26 @@ describe("Batched leases", () => {
       assert.deepStrictEqual(terms, { started: 80, ended: 0 })
     }))
 
-  it.effect("keep their terms while voters are rolled back to a release without batches", () =>
+  it.effect("are offered to a candidate on 0.11.0, which opens with JSON", () =>
     Effect.gen(function*() {
-      const { cluster, old, terms } = yield* start(2)
-      for (const name of ["b", "c"]) {
-        old.add(name)
-        yield* cluster.start(name)
-        yield* TestClock.adjust("10 seconds")
-      }
-      assert.deepStrictEqual(terms, { started: 2, ended: 0 })
+      const { a, cluster } = yield* start(0)
+      const candidate = yield* cluster.start("d")
+      yield* TestClock.adjust("2 seconds")
+      const json = (name: string) => Broadcast.define({ name: `shoal/leader/${name}`, schema: Schema.Json })
+      const answers: Array<Schema.Json> = []
+      yield* candidate.fork(Membership.use(({ messages }) =>
+        Stream.runForEach(messages(json("answer")), ({ value }) => Effect.sync(() => answers.push(value)))
+      ))
+      yield* TestClock.adjust(1)
+
+      const ask = { election: "import", candidate: 7, at: 1, fence: 0, settings: 0, wish: "look" }
+      yield* candidate.run(Membership.use(({ send }) =>
+        send(id("a"), json("ask"), ask)
+      ))
+      yield* TestClock.adjust("1 second")
+      const { bootId } = yield* a.run(Membership.use(({ self }) => self))
+      assert.lengthOf(answers, 1)
+      assert.deepInclude(answers[0], { election: "import", candidate: 7, at: 1, batches: bootId })
     }))
 })
 

@@ -1,5 +1,4 @@
 import { describe, expect, it } from "@effect/vitest"
-import * as FeatureLevel from "../../../../src/library/cluster/state/FeatureLevel.ts"
 import * as Clock from "../../../../src/os/Clock.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
@@ -28,7 +27,6 @@ describe("downloads that saturate the link between two nodes", () => {
     const functions = [{ ...manifest, options: { runtime: "process" as const, singleInstance: true as const } }]
     const nodes = await Nodes.simulate({ functions, handler, count: 2 })
     Object.assign(nodes.network.conditions, { rttMs: 2, bytesPerMs, bufferBytes: 4 << 20 })
-    nodes.cluster.members.forEach((member) => Object.assign(member, { level: FeatureLevel.current }))
     nodes.push()
     const get = async (name: string) => {
       const began = nodes.clock.now()
@@ -84,7 +82,6 @@ describe("a body that needs longer than the timeout to cross the link", () => {
     const functions = [{ ...manifest, options: { runtime: "process" as const, singleInstance: true as const } }]
     const nodes = await Nodes.simulate({ functions, handler: reader, count: 2 })
     Object.assign(nodes.network.conditions, { rttMs: 20, bytesPerMs: 1000 })
-    nodes.cluster.members.forEach((member) => Object.assign(member, { level: FeatureLevel.current }))
     nodes.push()
     expect((await Nodes.call(nodes.second, "/function/app/")).headers["x-shoal-hops"]).toBe("1")
     return nodes

@@ -17,30 +17,24 @@ const request: Hop.Request = {
   base: "/function/hello",
   client: "203.0.113.9"
 }
-/** A request from a 0.1.0 node. */
-const { base: _, client: __, origin: ___, ...older } = request
+/** A request without its optional fields. */
+const { base: _, client: __, origin: ___, ...minimal } = request
 const told: Hop.ExecutionInfo = { start: "warm", node: "n2", queue: 0, init: 0, exec: 1.5 }
-/** The JSON that an older node sends. */
-const json = { ...request, headers: [["a", "1"]] }
+/** A head without a header block. */
+const json = { ...request, headers: undefined }
 const bytes = (value: unknown) => new TextEncoder().encode(JSON.stringify(value))
 
 describe("Hop", () => {
   it("round-trips heads", () => {
-    assert.deepStrictEqual(Hop.decodeRequest(Hop.encodeRequest(request, true)), request)
-    assert.deepInclude(Hop.decodeRequest(Hop.encodeRequest(older, false)), older)
+    assert.deepStrictEqual(Hop.decodeRequest(Hop.encodeRequest(request)), request)
+    assert.deepInclude(Hop.decodeRequest(Hop.encodeRequest(minimal)), minimal)
     const head: Hop.ReplyHead = { status: 201, headers: [["x", "y"]] }
     assert.deepStrictEqual(Hop.decodeReply(Hop.encodeReply(told, bytes(head))), { told, head })
   })
 
-  it("exchanges headers with older nodes as pairs", () => {
-    const sent = JSON.parse(new TextDecoder().decode(Hop.encodeRequest(request, false)))
-    assert.deepStrictEqual(sent, json)
-    assert.deepStrictEqual(Hop.decodeRequest(bytes(sent)), request)
-  })
-
   it("rejects a malformed or oversized header block", () => {
     for (const headers of ["a: 1", "\r\na: 1\r\n\r\nb: 2", "\r\na: 1\nb: 2", "\r\na", "\r\na: ".repeat(513)]) {
-      assert.isUndefined(Hop.decodeRequest(Hop.encodeRequest({ ...request, headers }, true)), headers)
+      assert.isUndefined(Hop.decodeRequest(Hop.encodeRequest({ ...request, headers })), headers)
     }
   })
 
@@ -65,9 +59,9 @@ describe("Hop", () => {
   })
 
   it("allocates a separate buffer for large heads", () => {
-    const large = Hop.encodeRequest({ ...request, url: `/${"ü".repeat(20_000)}` }, true)
+    const large = Hop.encodeRequest({ ...request, url: `/${"ü".repeat(20_000)}` })
     const before = large.slice()
-    Hop.encodeRequest({ ...request, url: `/${"x".repeat(50_000)}` }, true)
+    Hop.encodeRequest({ ...request, url: `/${"x".repeat(50_000)}` })
     assert.deepStrictEqual(large, before)
     const reply = { status: 200, headers: [["a", "b".repeat(30_000)]] }
     assert.deepStrictEqual<unknown>(Hop.decodeReply(Hop.encodeReply(told, bytes(reply)))?.head, reply)
@@ -75,7 +69,7 @@ describe("Hop", () => {
 
   it("rejects missing, oversized and mistyped fields", () => {
     for (const field of Object.keys(request)) {
-      if (field in older && field !== "headers") {
+      if (field in minimal && field !== "headers") {
         assert.isUndefined(Hop.decodeRequest(bytes({ ...json, [field]: undefined })), field)
       }
       assert.isUndefined(Hop.decodeRequest(bytes({ ...json, [field]: {} })), field)

@@ -146,11 +146,11 @@ describe("PeerListener", () => {
     await Nodes.call(nodes.first, "/function/hello")
     const peer = await connect(nodes.first)
     assert.deepStrictEqual(await errorCode(peer, Fakes.bytesOf("junk")), ["failed:bad-request", ""])
-    assert.deepStrictEqual(await errorCode(peer, Hop.encodeRequest({ ...request, hops: -1 }, true)), [
+    assert.deepStrictEqual(await errorCode(peer, Hop.encodeRequest({ ...request, hops: -1 })), [
       "failed:bad-request",
       ""
     ])
-    assert.deepStrictEqual(await errorCode(peer, Hop.encodeRequest(request, true)), ["ended", ""])
+    assert.deepStrictEqual(await errorCode(peer, Hop.encodeRequest(request)), ["ended", ""])
     peer.closeAll("lost")
   })
 
@@ -158,7 +158,7 @@ describe("PeerListener", () => {
     await using nodes = await start()
     await Nodes.call(nodes.first, "/function/hello")
     const peer = await connect(nodes.first)
-    const loop = (change: Partial<Hop.Request>) => errorCode(peer, Hop.encodeRequest({ ...request, ...change }, true))
+    const loop = (change: Partial<Hop.Request>) => errorCode(peer, Hop.encodeRequest({ ...request, ...change }))
     assert.deepStrictEqual(await loop({ path: ["n1", "x"] }), ["failed:loop", "n1 x n1"])
     assert.deepStrictEqual(await loop({ hops: 3, path: ["a", "b", "x"] }), ["failed:loop", "a b x n1"])
     assert.deepStrictEqual(await loop({ depth: 17 }), ["failed:loop", "x n1"])
@@ -167,7 +167,7 @@ describe("PeerListener", () => {
   it("refuses a call for a cold version", async () => {
     await using nodes = await start()
     const peer = await connect(nodes.first)
-    assert.deepStrictEqual(await errorCode(peer, Hop.encodeRequest(request, true)), ["refused:not-warm", ""])
+    assert.deepStrictEqual(await errorCode(peer, Hop.encodeRequest(request)), ["refused:not-warm", ""])
     assert.strictEqual(nodes.first.executor.started.length, 0)
   })
 

@@ -3,7 +3,6 @@ import { once } from "node:events"
 import type * as Http from "node:http"
 import type * as Manifest from "../../../../src/contract/Manifest.ts"
 import type { Options } from "../../../../src/contract/options/Options.ts"
-import * as FeatureLevel from "../../../../src/library/cluster/state/FeatureLevel.ts"
 import * as Clock from "../../../../src/os/Clock.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
@@ -47,7 +46,6 @@ describe.each(["local", "forwarded"])("a slow client of a %s call", (route) => {
     }]
     const nodes = await Nodes.simulate({ functions, handler: serve, count: 2 })
     nodes.network.conditions.bufferBytes = 10_000
-    nodes.cluster.members.forEach((member) => Object.assign(member, { level: FeatureLevel.current }))
     nodes.push()
     const node = route === "local" ? nodes.first : nodes.second
     const call = (path = "/") => Nodes.call(node, `/function/app${path}`)

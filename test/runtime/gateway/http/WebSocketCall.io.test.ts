@@ -13,19 +13,14 @@ const handler: Fakes.Handler = ({ headers }, stream) => {
 }
 
 describe("WebSocketCall", () => {
-  it.each([
-    { level: 1, runsOn: "n1" },
-    { level: 0, runsOn: "n2" }
-  ])("runs on $runsOn if the warm peer n1 has feature level $level", async ({ level, runsOn }) => {
+  it("runs on the peer that has the function warm", async () => {
     await using nodes = await Nodes.start({ handler, functions: [Fakes.manifestOf("echo")], count: 2 })
-    for (const member of nodes.cluster.members) Object.assign(member, { level })
-    nodes.push()
     await Nodes.call(nodes.first, path)
     assert.strictEqual((await Nodes.call(nodes.second, path)).headers["x-shoal-node"], "n1")
     const headers = { connection: "Upgrade", upgrade: "websocket" }
     const request = Http.get({ host: "127.0.0.1", port: nodes.second.port, path, headers, agent: false })
     const [response, socket] = await once(request, "upgrade")
-    assert.strictEqual(response.headers["x-shoal-node"], runsOn)
+    assert.strictEqual(response.headers["x-shoal-node"], "n1")
     socket.write("x")
     assert.strictEqual(String(await once(socket, "data")), "x")
     socket.destroy()

@@ -5,7 +5,6 @@ import * as Http from "node:http"
 import * as Http2 from "node:http2"
 import type * as Net from "node:net"
 import * as HeaderBlock from "../../../../src/contract/protocol/HeaderBlock.ts"
-import * as FeatureLevel from "../../../../src/library/cluster/state/FeatureLevel.ts"
 import type * as Line from "../../../../src/platform/telemetry/logs/Line.ts"
 import { Upstream } from "../../../../src/runtime/executor/adapters/Upstream.ts"
 import * as Ports from "../../../../src/runtime/executor/process/Ports.ts"
@@ -51,15 +50,12 @@ const ask = async (target: Http.RequestOptions) => {
 const trailers = { "grpc-status": "0", "x-te": "trailers" }
 
 describe.each(["/", "/slow"])("hints and trailers of %s", (path) => {
-  it.each([FeatureLevel.current, FeatureLevel.v3.level])("cross a node of level %d", async (level) => {
+  it("cross a node", async () => {
     const functions = [Fakes.manifestOf("app")]
     await using nodes = await Nodes.start({ handler, functions, count: 2 })
-    nodes.cluster.members.forEach((member) => Object.assign(member, { level }))
-    nodes.push()
     for (const { port } of [nodes.first, nodes.second]) {
-      const hints = port === nodes.first.port || level === FeatureLevel.current ? [[103, link]] : []
       expect(await ask({ port, path: `/function/app${path}`, headers: { te: "trailers" } }))
-        .toEqual({ hints, body: text, announced: "grpc-status", trailers })
+        .toEqual({ hints: [[103, link]], body: text, announced: "grpc-status", trailers })
     }
     expect(nodes.second.executor.started).toEqual([])
   })
