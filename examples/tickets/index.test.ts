@@ -78,6 +78,12 @@ it("reminds, expires and refunds over two months", async () => {
 })
 
 it.each([false, true])("keeps no seat without its money, wherever an order stops (applied: %s)", async (applied) => {
+  // An order ends with one of these states, seats and refunds.
+  const unplaced = [[], [], []]
+  const kept = [["final"], [1, 2], []]
+  const returned = [["returned"], [], ["refund card"]]
+
+  const results = []
   for (let step = 1, isReached = true; isReached; step++) {
     await using shop = await open()
     const failure = shop.failStep(step, { applied })
@@ -102,7 +108,12 @@ it.each([false, true])("keeps no seat without its money, wherever an order stops
     const refunds = shop.sent()
     await shop.advance("61 days")
 
-    const outcomes = [[[], [], []], [["final"], [1, 2], []], [["returned"], [], ["refund card"]]]
-    expect(outcomes, `step ${step}`).toContainEqual([await shop.states(), await shop.taken(), refunds])
+    const result = [await shop.states(), await shop.taken(), refunds]
+    expect([unplaced, kept, returned], `step ${step}`).toContainEqual(result)
+    results.push(result)
   }
+
+  // The last run had no fault. A shop that sells nothing would pass every check above.
+  expect(results.at(-1)).toEqual(returned)
+  expect(results.length).toBeGreaterThan(30)
 })

@@ -100,7 +100,7 @@ export const benchmarks: Dispatcher.Entries = {
     file: "bench/replicated/DeployMain.ts",
     nodeFlags: useInstalled
   },
-  detection: { summary: "Crash detection and its traffic, against an earlier release", file: "bench/Detection.ts" },
+  detection: { summary: "Crash detection and its traffic, against the previous release", file: "bench/Detection.ts" },
   peers: { summary: "The gossip protocol, against memberlist and foca", file: "bench/peers/PeersMain.ts" },
   rpc: { summary: "PeerRpc, against Effect RPC alone", file: "bench/peers/RpcMain.ts", nodeFlags: useInstalled },
   serf: { summary: "Events and queries, against Serf", file: "bench/peers/SerfMain.ts", needs: ["serf"] },

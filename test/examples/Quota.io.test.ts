@@ -18,6 +18,7 @@ interface Member {
 }
 
 const limit = 20
+const stallMeter = new URL("StallMeterMain.ts", import.meta.url)
 
 const call = async ({ inFlight, port }: Member, method: string, path: string) => {
   const response = fetch(`http://127.0.0.1:${port}${path}`, { method, headers: { connection: "close" } })
@@ -26,8 +27,15 @@ const call = async ({ inFlight, port }: Member, method: string, path: string) =>
   return await response.finally(() => inFlight.delete(response))
 }
 
+/** In milliseconds since the epoch. */
+type Period = Readonly<Record<"start" | "end", number>>
+
+/** How long a takeover can fail updates after the stall that caused it. */
+const takeoverMs = 2000
+
 /** A master that the machine stalls for a second is replaced as if it had crashed, which fails the updates in flight. */
-const hasStalled = (log: string): boolean => /lost the master's heartbeat[^}]*evidence: 'silence'/.test(log)
+const follows = (request: Period) => (stall: Period): boolean =>
+  request.end >= stall.start && request.start <= stall.end + takeoverMs
 
 it("the quota service holds its limit and its lease through a rolling deploy", async ({ onTestFinished }) => {
   const file = Path.join(Example.directory(), "layers/quota.ts")
@@ -37,6 +45,7 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
   }
   /** The members that a load balancer would use. */
   const serving = new Set<Member>()
+  const stalls: Array<Period> = []
   let log = ""
   const start = async (member: Member, release: string) => {
     const env = {
@@ -48,9 +57,18 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
       LIMIT: String(limit),
       WINDOW: "1 day"
     }
-    member.child = spawn(process.execPath, [file], { env, stdio: ["ignore", "pipe", "inherit"] })
+    member.child = spawn(process.execPath, [`--import=${stallMeter}`, file], {
+      env,
+      stdio: ["ignore", "pipe", "inherit"]
+    })
     member.child.stdout?.on("data", (text) => log += `${member.name}: ${text}`)
     await waitUntil(`${member.name} is ready`, async () => (await call(member, "GET", "/ready")).status === 200)
+    // A member that is still loading is not the master, so its stalls excuse nothing.
+    member.child.stdout?.on("data", (text) => {
+      for (const [, start, end] of String(text).matchAll(/stall (\d+) (\d+)/g)) {
+        stalls.push({ start: Number(start), end: Number(end) })
+      }
+    })
     serving.add(member)
   }
   let isRunning = true
@@ -62,12 +80,18 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
 
   /** The statuses of each user's requests. A new user starts every few requests, so some are always near their limit. */
   const statuses = new Map<number, Array<number>>()
-  const exports: Array<{ readonly start: number; readonly end: number }> = []
-  let failedExports = 0
+  const exports: Array<Period> = []
+  const unavailable: Array<Period> = []
   let turn = 0
   const next = () => [...serving][turn++ % serving.size] ?? assert.fail("no member is serving")
+  const send = async (method: string, path: string) => {
+    const start = Date.now()
+    const response = await call(next(), method, path)
+    if (response.status === 503) unavailable.push({ start, end: Date.now() })
+    return response
+  }
   const search = async (user: number) => {
-    const { status } = await call(next(), "GET", `/search/${user}`)
+    const { status } = await send("GET", `/search/${user}`)
     statuses.set(user, [...statuses.get(user) ?? [], status])
   }
   let searches = 0
@@ -75,10 +99,9 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
     while (isRunning) await request().then(() => sleep(20))
   }
   const exportOnce = async () => {
-    const { status, text } = await call(next(), "POST", "/export")
+    const { status, text } = await send("POST", "/export")
     if (status === 200) exports.push(JSON.parse(text))
-    else if (status === 503) failedExports++
-    else assert.strictEqual(status, 409)
+    else assert.oneOf(status, [409, 503])
   }
   const searchOnce = () => search(Math.floor(searches++ / limit))
   const load = Promise.all([searchOnce, searchOnce, searchOnce, exportOnce, exportOnce].map(repeat))
@@ -99,9 +122,13 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
   // Every user has used the whole limit, the last one after these requests. A lost count would admit one more.
   while (searches % limit !== 0) await searchOnce()
   for (const user of statuses.keys()) await search(user)
-  assert.isTrue(failedExports === 0 || hasStalled(log), log)
+  assert.deepStrictEqual(
+    unavailable.filter((request) => !stalls.some(follows(request))),
+    [],
+    `503 without a stall\n${log}`
+  )
   for (const [user, all] of statuses) {
-    if (all.includes(503) && hasStalled(log)) assert.isAtMost(all.filter((status) => status === 200).length, limit)
+    if (all.includes(503)) assert.isAtMost(all.filter((status) => status === 200).length, limit)
     else assert.deepStrictEqual(all, [...Array(limit).fill(200), 429], `user ${user}\n${log}`)
   }
   assert.isAbove(statuses.size, 1)

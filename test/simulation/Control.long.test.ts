@@ -36,7 +36,8 @@ const caught: ReadonlyArray<readonly [mutant: Mutant, by: RegExp, seed: number]>
   ["no-fsync", /^R4/, 10],
   ["no-seal", /^H1/, 11],
   ["no-age", /^R3/, 1],
-  ["no-stamp", /^effect/, 1]
+  ["no-stamp", /^effect/, 1],
+  ["no-sync", /^sync/, 2]
 ]
 
 describe("the checkers", () => {

@@ -4,6 +4,7 @@
  * exits with code 1. */
 import { execFileSync } from "node:child_process"
 import process from "node:process"
+import * as PreviousRelease from "../../tools/PreviousRelease.ts"
 import { machine } from "../Row.ts"
 import * as Changes from "./Changes.ts"
 import * as Commits from "./Commits.ts"
@@ -30,7 +31,7 @@ const usage = (problem: string): never => {
 
 const formats: Readonly<Record<string, RegExp>> = {
   baselines: /^[01]$/,
-  from: /^(0\.8\.0|current)$/,
+  from: new RegExp(`^(${PreviousRelease.version}|current)$`),
   copies: /^\d+$/,
   on: /^(all|primary|other)$/,
   keys: /^[1-9]\d{2,}$/,

@@ -1,5 +1,5 @@
 /** Runs `examples/tickets` on three nodes under buyers who retry, through planned changes and faults. It fails if a seat,
- * an acknowledged order, a payment or a refund is lost or duplicated. */
+ * an acknowledged order, a payment or a refund is lost or duplicated, or if the shop stops selling. */
 import assert from "node:assert/strict"
 import { execFile, execFileSync } from "node:child_process"
 import * as Fs from "node:fs"
@@ -161,6 +161,7 @@ const check = async (): Promise<void> => {
   for (const node of nodes) assert.deepEqual(sorted(await readMap(node)), taken)
 
   const countOf = (state: string): number => orders.filter((order) => order.state === state).length
+  assert.ok(countOf("returned") > 0, "no order was paid and returned")
   const counts = {
     "Checkout waiting": orders.length - countOf("rejected"),
     "Checkout succeeded": countOf("rejected"),
@@ -179,15 +180,25 @@ const check = async (): Promise<void> => {
 }
 
 export const run = async ({ buyers, seconds, ...options }: typeof defaults): Promise<void> => {
+  const plan = options.steps.split(",").map((name) => ({
+    name,
+    step: steps[name] ?? assert.fail(`unknown step ${name}; use ${Object.keys(steps).join(", ")}`)
+  }))
   for (const node of nodes) await Store.join(node, 0)
   await deploy()
 
   const closing = new AbortController()
   const buying = Promise.all(range(buyers).map(() => buy(closing.signal)))
-  for (const step of options.steps.split(",")) {
+  const sell = async (when: string): Promise<void> => {
+    const before = expected.orders.size
     await Promise.race([buying, sleep(1000 * seconds)])
-    await Promise.race([buying, steps[step]?.(seconds)])
-    console.log(`after the ${step}: ${expected.orders.size} orders, ${retries} retries`)
+    assert.ok(expected.orders.size > before, `no order was completed in the ${seconds} s ${when}`)
+  }
+  await sell("after the deploy")
+  for (const { name, step } of plan) {
+    await Promise.race([buying, step(seconds)])
+    console.log(`after the ${name}: ${expected.orders.size} orders, ${retries} retries`)
+    await sell(`after the ${name}`)
   }
   closing.abort()
   await buying

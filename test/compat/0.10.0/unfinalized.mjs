@@ -1,7 +1,7 @@
 // The checkout opens the directories of three nodes that lost power after an upgrade from 0.9.0 to 0.10.0, before it was finalized.
 // The `processes` driver has moved each node to DIR/next, and DIR still has the data from before the upgrade.
 import assert from "node:assert/strict"
-import { existsSync, globSync } from "node:fs"
+import { existsSync, globSync, mkdirSync } from "node:fs"
 import {
   ask, atAll, attempt, call, changes, deploy, emptyMedia, noComplaints, none, problems, read, recorded, untar, until, up, useKey, version, whole, write
 } from "../lib.mjs"
@@ -12,6 +12,7 @@ emptyMedia()
 process.chdir("/media")
 untar(recorded("unfinalized.tar.gz"), ".")
 const held = JSON.parse(read("data/held.json"))
+mkdirSync("releases")
 useKey(1)
 
 // Neither release may start again. In place of each, a script leaves a trace.
@@ -21,7 +22,7 @@ for (const file of globSync("data/*/served.json")) {
 }
 
 const open = async () => {
-  const nodes = await atAll(up)
+  const nodes = await atAll((n) => up(n, "--releases=/media/releases", "--infrastructure=processes"))
   assert((await whole()).epoch > held.epoch, "the epoch does not continue")
   await atAll(async (n) => {
     assert.equal((await ask(n, "GET /system/release")).running, version)

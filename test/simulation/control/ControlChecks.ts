@@ -113,7 +113,12 @@ export class ControlChecks implements Watcher {
   }
 
   complained(process: Process, line: string): void {
-    if (!expected.some((pattern) => pattern.test(line))) this.violate("running", process, line.slice(0, 500))
+    if (expected.some((pattern) => pattern.test(line))) return
+
+    const [, peer] = failedSync.exec(line) ?? []
+    if (peer === undefined) return this.violate("running", process, line.slice(0, 500))
+    const isCutOff = this.cluster?.wasCutOff(process.id, peer, this.now - syncRoundMs) === true
+    if (!isCutOff) this.violate("sync", process, line.slice(0, 500))
   }
 
   ready(process: Process): void {
@@ -257,9 +262,13 @@ export class ControlChecks implements Watcher {
   }
 }
 
-/** Log messages expected after a full disk, a power loss or a long partition. */
+/** Only a node that was cut off from the named peer may log this. */
+const failedSync = /cannot sync the catalog with its peers.*\((n\d+): .*timed out/
+/** A sync that began during a partition can time out this long after it, on a slow clock. */
+const syncRoundMs = 10_000
+
+/** Log messages expected after a full disk or a power loss. */
 const expected = [
-  /cannot sync the catalog with its peers.*timed out/,
   /could not save the current master and epoch to disk/,
   /cannot write the catalog to disk/,
   /damaged catalog files have not been restored/,

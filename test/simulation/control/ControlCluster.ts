@@ -77,6 +77,10 @@ export class ControlCluster {
   readonly trace: Array<string> = []
   readonly watcher: Doors.Watcher
   readonly mutant: Doors.Mutant | undefined
+  /** When the link between each pair of nodes was last restored. */
+  private readonly healedAt = new Map<string, number>()
+  /** When each node last started or resumed. */
+  private readonly returnedAt = new Map<string, number>()
 
   constructor(options: {
     readonly seed: number
@@ -127,6 +131,7 @@ export class ControlCluster {
     // The first node has no seeds.
     const join = first && this.processes.size === 0 ? [] : this.ids.filter((other) => other !== id)
     this.processes.set(id, process)
+    this.returnedAt.set(id, this.world.now)
     process.fiber = this.world.fork(
       Effect.scoped(this.program(process, join.map((other) => `${ipOf(other)}:7946`))).pipe(
         Effect.tapCause((cause) =>
@@ -174,6 +179,7 @@ export class ControlCluster {
     const process = this.process(id)
     if (process?.paused !== true) return
     process.paused = false
+    this.returnedAt.set(id, this.world.now)
     const { held } = process
     process.held = []
     for (const run of held) gate(process)(run)
@@ -182,6 +188,26 @@ export class ControlCluster {
 
   partition(...groups: ReadonlyArray<ReadonlyArray<string>>): void {
     this.net.partition(...groups.map((group) => group.map(ipOf)))
+  }
+
+  /** Restores every link. */
+  heal(): void {
+    for (const from of this.ids) {
+      for (const to of this.ids) if (this.isCut(from, to)) this.healedAt.set(`${from} ${to}`, this.world.now)
+    }
+    this.net.heal()
+  }
+
+  /** Whether a node has been cut off from a peer at any time since `since`: by the network, or because either of them
+   * was paused or down. */
+  wasCutOff(id: string, peer: string, since: number): boolean {
+    const wasAway = (node: string) => this.process(node)?.paused !== false || (this.returnedAt.get(node) ?? 0) >= since
+    return this.isCut(id, peer) || (this.healedAt.get(`${id} ${peer}`) ?? -Infinity) >= since ||
+      [id, peer].some(wasAway)
+  }
+
+  private isCut(a: string, b: string): boolean {
+    return this.net.isCut(ipOf(a), ipOf(b)) || this.net.isCut(ipOf(b), ipOf(a))
   }
 
   /** Forks an effect inside a process. */
@@ -288,7 +314,9 @@ export class ControlCluster {
         Context.add(ClusterManager.ClusterManager, manager),
         Context.add(ClusterActor.ClusterActor, actor)
       )
-      const above = yield* Layer.build(Layer.mergeAll(serve, Catalog.layer).pipe(Layer.provideMerge(catalogNode)))
+      const above = yield* Layer.build(
+        Layer.mergeAll(serve(mutant), Catalog.layer).pipe(Layer.provideMerge(catalogNode))
+      )
         .pipe(Effect.provideContext(guarded))
       Doors.stamps(Context.get(above, CatalogNode.CatalogNode).recordStore, mutant)
       const membership = Context.get(below, Membership.Membership)
@@ -324,4 +352,8 @@ const catalogNode = Layer.provide(CatalogNode.layer, [
   Layer.succeed(CatalogNode.Spare, undefined)
 ])
 
-const serve = ControlServer.layer(ClusterRpc.merge(CatalogRpc), Layer.merge(ClusterServer.layer, CatalogHandlers.layer))
+const serve = (mutant: Doors.Mutant | undefined) =>
+  ControlServer.layer(
+    ClusterRpc.merge(CatalogRpc),
+    Layer.mergeAll(ClusterServer.layer, CatalogHandlers.layer, Doors.catalogHandlers(mutant))
+  )

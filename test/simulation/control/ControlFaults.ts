@@ -54,7 +54,7 @@ export class ControlFaults {
   repair(): void {
     const { cluster } = this
     this.disturbedAt = cluster.world.now
-    cluster.net.heal()
+    cluster.heal()
     Object.assign(cluster.net.conditions, fair)
     for (const id of cluster.ids) {
       cluster.disk(id).conditions.full = false
@@ -83,7 +83,7 @@ export class ControlFaults {
 
   cutting(cut: () => void): () => void {
     cut()
-    return () => this.cluster.net.heal()
+    return () => this.cluster.heal()
   }
 
   halves(): () => void {
@@ -139,13 +139,13 @@ export class ControlFaults {
       if (!on) return
       open = !open
       if (open) cluster.partition(...sides)
-      else cluster.net.heal()
+      else cluster.heal()
       cluster.world.after(100 + this.random() * 2500, flap)
     }
     flap()
     return () => {
       on = false
-      cluster.net.heal()
+      cluster.heal()
     }
   }
 

@@ -132,7 +132,7 @@ class ControlTrial {
         return process === undefined || isKept(checks.state(process)?.election.reign)
       })
     const kept = same(others)
-    cluster.net.heal()
+    cluster.heal()
     this.advance(20_000)
     this.handing = true
     if (kept && !same(cluster.ids)) {

@@ -14,6 +14,7 @@ import type * as Store from "../../../src/library/cluster/Store.ts"
 import type { Change } from "../../../src/library/membership/Changes.ts"
 import * as Membership from "../../../src/library/membership/Membership.ts"
 import type { Run } from "../../../src/library/swim/Member.ts"
+import { CatalogRpc } from "../../../src/platform/catalog/CatalogRpc.ts"
 import type { RecordStore } from "../../../src/platform/catalog/RecordStore.ts"
 import type * as SimDisk from "../../../src/testing/SimDisk.ts"
 import type { Process } from "./ControlCluster.ts"
@@ -38,6 +39,8 @@ export type Mutant =
   | "no-age"
   /** Gives later writes lower stamps. */
   | "no-stamp"
+  /** Never answers a peer that compares catalogs. */
+  | "no-sync"
 
 export interface Watcher {
   readonly born: (process: Process, state: ClusterState.ClusterState) => void
@@ -178,6 +181,10 @@ export const stamps = (recordStore: RecordStore, mutant: Mutant | undefined): vo
   let sequence = 1_000_000
   recordStore.nextStamp = (epoch, master) => ({ epoch, sequence: --sequence, master })
 }
+
+/** Injects the `no-sync` mutant, by replacing one of the catalog's handlers. */
+export const catalogHandlers = (mutant: Mutant | undefined): Layer.Layer<never> =>
+  mutant === "no-sync" ? CatalogRpc.toLayerHandler("CatalogCompare", () => Effect.never) : Layer.empty
 
 /** Injects the `no-fsync` mutant. */
 export const diskOf = (mutant: Mutant | undefined): Partial<SimDisk.Conditions> =>
