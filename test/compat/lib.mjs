@@ -54,7 +54,8 @@ export const problems = /problem detected/
 
 /** Unpacks data.tar.gz, or some of its parts, and returns what the cluster held when it was recorded. */
 export const unpack = (...parts) => {
-  untar(recorded("data.tar.gz"), ".", ...parts.length === 0 ? [] : ["held.json", ...parts].map((part) => `data/${part}`))
+  const only = parts.length === 0 ? [] : [...new Set(["held.json", ...parts])]
+  untar(recorded("data.tar.gz"), ".", ...only.map((part) => `data/${part}`))
   return JSON.parse(read("data/held.json"))
 }
 

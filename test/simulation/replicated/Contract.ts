@@ -214,7 +214,7 @@ const check = Effect.fnUntraced(function*(trial: Trial.Trial, kept: Numbers | vo
     )
   }
   for (const name of isCurrent ? all(trial) : []) {
-    const read = yield* trial.member(name).run(Trial.Log.use(({ read }) => read ?? Effect.succeed(state)))
+    const read = yield* trial.member(name).run(Trial.Log.use(({ read }) => read))
     if (read.length !== state.length || Trial.missing(state, read).length > 0) {
       return yield* Trial.violate("converges", `${name} reads ${read.length} writes, and ${master} has ${state.length}`)
     }

@@ -110,7 +110,7 @@ export const make = Effect.fnUntraced(function*({ host, isMap, library, seed, ve
   }
   const write = (name: string) =>
     Effect.gen(function*() {
-      const { append, losses = Stream.empty } = yield* Log
+      const { append, losses } = yield* Log
       yield* Effect.forkScoped(Stream.runForEach(losses, () => Effect.sync(() => record.losses++)))
       const attempt = Effect.suspend(() => {
         const n = ++record.last
