@@ -77,7 +77,7 @@ export * as KvStore from "./sdk/kv/KvStore.ts"
 /** An immutable function version. */
 export * as Manifest from "./contract/Manifest.ts"
 
-// The protocol
+// Advanced: the protocol
 
 /** A scheduler that keeps gossip responsive beside busy fibers. */
 export * as FairScheduler from "./library/actor/FairScheduler.ts"

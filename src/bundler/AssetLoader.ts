@@ -63,12 +63,6 @@ const moduleOf = async (file: string, kind: Kind): Promise<string> => {
 export default new WebAssembly.Module(Buffer.from(${inline(bytes)}, "base64"))`
 }
 
-/** Decodes JSON that starts with a byte order mark. Other JSON is left to rolldown. */
-const loadJsonWithBom = async (file: string) => {
-  const bytes = await Fs.readFile(file)
-  return [0xef, 0xfe, 0xff].includes(bytes[0] ?? 0) ? { code: decode(file, bytes), moduleType: "json" } : null
-}
-
 /** Copies each import's `type` attribute into its specifier, where the other hooks can see it. */
 export const mark = (source: string, id: string): string | undefined => {
   const edits: Array<Syntax.Edit> = []
@@ -114,7 +108,9 @@ export const plugin: Plugin = {
     async handler(id) {
       if (!Path.isAbsolute(id)) return null
       this.addWatchFile(id.replace(marked, ""))
-      return /\.json$/i.test(id) ? loadJsonWithBom(id) : { code: await load(id), moduleType: "js" }
+      return /\.json$/i.test(id)
+        ? { code: decode(id, await Fs.readFile(id)), moduleType: "json" }
+        : { code: await load(id), moduleType: "js" }
     }
   }
 }

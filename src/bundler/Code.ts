@@ -1,5 +1,6 @@
 /** Reads facts from a project's modules without running them. */
 import * as Path from "node:path"
+import * as TextFile from "../os/text/TextFile.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
@@ -11,7 +12,7 @@ export const computed: unique symbol = Symbol("computed")
 
 export const maxModules = 1000
 
-const textOf = (file: string): string => FileTree.read(file).toString().replace(/^\ufeff/, "")
+const textOf = (file: string): string => TextFile.decodeLossy(FileTree.read(file))
 
 const valueOf = (node: unknown): unknown => {
   if (!Syntax.isNode(node)) return computed

@@ -1,6 +1,7 @@
 /** Parses the TOML and the JSON with comments that other platforms are configured in. */
+import * as Toml from "effect/encoding/Toml"
 import * as Predicate from "effect/Predicate"
-import * as Toml from "smol-toml"
+import * as Result from "effect/Result"
 import * as JsonText from "../os/text/JsonText.ts"
 import { fileError } from "./Diagnostic.ts"
 
@@ -12,16 +13,8 @@ export const parse = (file: string, source: string): unknown => {
     throw fileError(file, `cannot be parsed at line ${parsed.line}, column ${parsed.column}: ${parsed.cause}`)
   }
 
-  try {
-    return Toml.parse(source.replace(/\r\n?/g, "\n"))
-  } catch (cause) {
-    if (!(cause instanceof Toml.TomlError)) throw cause
-    const [message = ""] = cause.message.split("\n")
-    throw fileError(
-      file,
-      `cannot be parsed: ${message.replace(/:$/, "")} at line ${cause.line}, column ${cause.column}`
-    )
-  }
+  const parsed = Toml.parse(source.replace(/\r\n?/g, "\n"))
+  return Result.getOrThrowWith(parsed, ({ message }) => fileError(file, `cannot be parsed: ${message}`))
 }
 
 const textsIn = (value: unknown, keys: ReadonlyArray<string>): ReadonlyArray<string> =>

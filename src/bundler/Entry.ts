@@ -67,7 +67,7 @@ interface EntryHints {
 
 const readEntryHints = (folder: string): EntryHints => {
   const file = Path.join(folder, "package.json")
-  const text = isFile(file) ? TextFile.decode(read(file)) ?? read(file).toString() : "{}"
+  const text = isFile(file) ? TextFile.decodeLossy(read(file)) : "{}"
   let manifest: unknown
   try {
     manifest = JSON.parse(text)

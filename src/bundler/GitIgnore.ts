@@ -16,9 +16,11 @@ const loosen = (line: string): ReadonlyArray<string> => {
 }
 
 const rulesIn = (folder: string): ReadonlyArray<Rules> => {
-  const text = TextFile.readSync(Path.join(folder, ".gitignore"))
-  if (text === undefined) return []
+  const file = Path.join(folder, ".gitignore")
+  if (!FileTree.isFile(file)) return []
 
+  // A comment in another encoding must not void the rules.
+  const text = TextFile.decodeLossy(FileTree.read(file))
   const rules = ignore({ ignorecase: false }).add(text.split("\n").flatMap(loosen))
   const byDepth = new Map<number, typeof rules>()
   return [(path) => {

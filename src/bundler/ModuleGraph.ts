@@ -2,6 +2,7 @@
  * the packages that they import. Installed packages are deployed whole, so their code is not read. */
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
+import * as TextFile from "../os/text/TextFile.ts"
 import { Compiler } from "./Compiler.ts"
 import type { Dependencies } from "./Dependencies.ts"
 import * as FileTree from "./FileTree.ts"
@@ -51,7 +52,7 @@ export class ModuleGraph {
       // The closest package.json determines the module's format and its `#` imports.
       const scope = Packages.findUp(Path.dirname(file), "package.json")
       if (scope !== undefined) tree.add(Path.join(scope, "package.json"))
-      const source = isCode(file) ? FileTree.read(file).toString().replace(/^\ufeff/, "") : "\0"
+      const source = isCode(file) ? TextFile.decodeLossy(FileTree.read(file)) : "\0"
       const compiled = source.slice(0, 1000).includes("\0")
         ? undefined
         : await compiler.compile(file, source, this.usage.size === 0)

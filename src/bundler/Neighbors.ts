@@ -18,7 +18,7 @@ export interface Neighbors {
 export const privateFilesOf = (file: string): ReadonlyArray<string> => {
   if (!FileTree.isFile(file)) return []
 
-  const text = TextFile.decode(FileTree.read(file)) ?? ""
+  const text = TextFile.decodeLossy(FileTree.read(file))
   const names = [...text.matchAll(/"envFile"\s*:\s*("[^"]*"|\[(?:"[^"]*"|[^"\]])*\])/g)].flatMap(([, json = ""]) => {
     const parsed = JsonText.parse(json, { lenient: true })
     return "cause" in parsed ? [] : [parsed.value].flat().map(String)

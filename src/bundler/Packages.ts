@@ -28,7 +28,7 @@ export interface Manifest {
 /** Reads a directory's package.json. A missing or invalid file counts as empty. */
 export const manifestOf = (folder: string): Manifest => {
   try {
-    return JSON.parse(TextFile.decode(Fs.readFileSync(Path.join(folder, "package.json"))) ?? "") ?? {}
+    return JSON.parse(TextFile.decodeLossy(Fs.readFileSync(Path.join(folder, "package.json")))) ?? {}
   } catch {
     return {}
   }

@@ -75,7 +75,7 @@ const platforms: Record<Id, readonly [name: string, ...markers: ReadonlyArray<Ma
 
 const matches = (file: string, content: RegExp): boolean =>
   Fs.statSync(file, { throwIfNoEntry: false })?.isFile() === true && Fs.statSync(file).size <= 2 ** 20 &&
-  content.test(TextFile.decode(Fs.readFileSync(file)) ?? "")
+  content.test(TextFile.decodeLossy(Fs.readFileSync(file)))
 
 const expandBraces = (glob: string): ReadonlyArray<string> => {
   const [group, choices = ""] = /\{([^{}]*)\}/.exec(glob) ?? []

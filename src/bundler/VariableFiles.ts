@@ -48,8 +48,7 @@ const namesIn = (directory: string): ReadonlyArray<string> => {
 const textOf = (file: string): string => {
   try {
     if (!FileTree.isFile(file) || Fs.statSync(file).size > 2 ** 20) return ""
-    const bytes = Fs.readFileSync(file)
-    return TextFile.decode(bytes) ?? bytes.toString("latin1")
+    return TextFile.decodeLossy(Fs.readFileSync(file))
   } catch {
     return ""
   }

@@ -53,7 +53,7 @@ const fieldsOf = (value: unknown): Readonly<Record<string, unknown>> => typeof v
 
 const packageIn = (directory: string, files: Files): Readonly<Record<string, unknown>> => {
   try {
-    return fieldsOf(JSON.parse(files.read(join(directory, "package.json"))?.replace(/^\ufeff/, "") ?? "{}"))
+    return fieldsOf(JSON.parse(files.read(join(directory, "package.json")) ?? "{}"))
   } catch {
     return {} // The caller reports the script or workspace as missing.
   }

@@ -14,7 +14,7 @@ export * as TestFunctions from "./TestFunctions.ts"
 /** Runs many processes in virtual time, from one seed. */
 export * as World from "./World.ts"
 
-// Simulating the protocol
+// Advanced: simulating the protocol
 
 /** Network latency distributions. */
 export * as Latency from "./simulator/Latency.ts"

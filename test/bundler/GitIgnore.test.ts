@@ -14,3 +14,9 @@ it.live("reads rules as Git does, apart from indentation and braces", () =>
     })
     expect(files.filter((file) => GitIgnore.isIgnored(`${root}/${file}`))).toEqual(ignored)
   }).pipe(Effect.scoped))
+
+it.live("applies the rules of a file whose comments are not UTF-8", () =>
+  Effect.gen(function*() {
+    const root = yield* Project.of({ "keys.db": "", ".gitignore": Buffer.from("# clés\n*.db", "latin1") })
+    expect(GitIgnore.isIgnored(`${root}/keys.db`)).toBe(true)
+  }).pipe(Effect.scoped))

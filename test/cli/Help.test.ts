@@ -57,14 +57,13 @@ describe("Help.render", () => {
   })
 
   it("groups commands, and still lists those that no group names", () => {
-    const commands = ["release", "novel", "up", "deploy", "init"].map((name) => ({ name, description: "Text" }))
-    assert.deepStrictEqual(outline({ ...doc, commandPath: ["shoal"], subcommands: [{ commands }] }).slice(0, 4), [
+    const commands = ["novel", "up", "deploy", "init"].map((name) => ({ name, description: "Text" }))
+    assert.deepStrictEqual(outline({ ...doc, commandPath: ["shoal"], subcommands: [{ commands }] }).slice(0, 3), [
       "GETTING STARTED: init deploy",
       "SERVERS: up",
-      "OTHER COMMANDS: novel",
-      "ALIASES: release"
+      "OTHER COMMANDS: novel"
     ])
-    assert.strictEqual(outline({ ...doc, subcommands: [{ commands }] })[0], "COMMANDS: release novel up deploy init")
+    assert.strictEqual(outline({ ...doc, subcommands: [{ commands }] })[0], "COMMANDS: novel up deploy init")
   })
 
   it("lists each flag once, with the common ones first and the ungrouped ones last", () => {

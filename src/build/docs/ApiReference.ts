@@ -1,5 +1,7 @@
 /** Generates the API reference from the package's declarations and their comments: an index, and a page for each
  * exported module. TypeDoc, API Extractor and `@effect/docgen` do not support TypeScript 7. */
+import * as Arr from "effect/Array"
+import * as Order from "effect/Order"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
 import * as Path from "node:path"
@@ -174,17 +176,23 @@ const page = (module: Module, pages: Pages, imports: ApiExamples.Imports): strin
   ].join("\n\n").replace(citation, "") + "\n"
 }
 
+const isAdvanced = ({ topic }: Module): boolean => topic.startsWith("Advanced")
+
+/** Lists the modules by topic, with the ones that few programs need last. */
 const index = (modules: ReadonlyArray<Module>): string =>
   [
     notice,
     "# API reference",
     "To learn the library, start with the [tutorial](../library/tutorial.md).",
-    ...Array.from(Map.groupBy(modules, ({ topic }) => topic), ([topic, members]) =>
-      [
-        `## ${topic}\n`,
-        "| Module | Package | Description |\n|---|---|---|",
-        ...members.map(({ entry, name, summary }) => `| [${name}](${name}.md) | \`${entry}\` | ${summary} |`)
-      ].join("\n"))
+    ...Array.from(
+      Map.groupBy(Arr.sortWith(modules, isAdvanced, Order.Boolean), ({ topic }) => topic),
+      ([topic, members]) =>
+        [
+          `## ${topic}\n`,
+          "| Module | Package | Description |\n|---|---|---|",
+          ...members.map(({ entry, name, summary }) => `| [${name}](${name}.md) | \`${entry}\` | ${summary} |`)
+        ].join("\n")
+    )
   ].join("\n\n") + "\n"
 
 /** Returns the pages by path. `declarations` has the layout of the built package. */

@@ -245,10 +245,7 @@ const middlewareBeside = ({ output, project }: Frameworks.Site): ReadonlyArray<s
 const filesIn = (output: string, paths: ReadonlyArray<string>, { domains = [] }: Options): SiteReferences.Files => ({
   domains,
   paths: new Set(paths),
-  read: (path) => {
-    const bytes = FileTree.read(Path.join(output, path))
-    return TextFile.decode(bytes) ?? bytes.toString("latin1")
-  }
+  read: (path) => TextFile.decodeLossy(FileTree.read(Path.join(output, path)))
 })
 
 /** Adds the files of a framework's server, which stay private whatever refers to them. */

@@ -220,6 +220,7 @@ const toResponseError = (server: URL, request: Request, reply: BufferedResponse)
   if (Option.exists(error, isUnknownRoute)) {
     return new CommandError({
       reason: "unsupported",
+      answer: { component: "admin", reason: "unsupported" },
       message: `the node at ${server.origin} is too old for this command: it has no ${request.method} ${request.path}`,
       remedy:
         "Upgrade the cluster, or choose a newer node with --server URL; `shoal members` shows each node's version."

@@ -5,7 +5,7 @@ import * as AdminClient from "./AdminClient.ts"
 
 const timeout = "10 seconds"
 
-/** Returns the only node with a complete copy, or else the missing holders. A node without the routes has no store. */
+/** Returns the only node with a complete copy, or else the missing holders. An agent refuses the request, and has no store. */
 export const find = Effect.fnUntraced(function*(server: URL) {
   const { holders } = yield* AdminClient.call(server, "GET /system/kv", { reads: Status, timeout })
   const complete = holders.filter(({ state }) => state === "primary" || state === "current")

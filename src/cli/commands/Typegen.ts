@@ -67,7 +67,7 @@ const generate = Effect.fnUntraced(
     const stem = Project.settingsDirectoryOf(path) === undefined ? `${Path.parse(path).name}.` : ""
     const file = Path.join(directory, stem + EnvTypes.fileName)
     const old = Fs.existsSync(file)
-      ? yield* attempt(file, () => TextFile.decode(Fs.readFileSync(file)) ?? "")
+      ? yield* attempt(file, () => TextFile.decodeLossy(Fs.readFileSync(file)))
       : undefined
     if (old?.includes(EnvTypes.header) === false) {
       return yield* new CommandError({

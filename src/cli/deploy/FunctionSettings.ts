@@ -45,15 +45,18 @@ export interface Settings {
 const list = (value: string | ReadonlyArray<string> = []): ReadonlyArray<string> =>
   typeof value === "string" ? [value] : value
 
-const readProcfile = (directory: string): Pick<Settings, "inputs" | "notices" | "procfile"> => {
+const readProcfile = (
+  directory: string
+): Effect.Effect<Pick<Settings, "inputs" | "notices" | "procfile">, CommandError> => {
   const file = join(directory, "Procfile")
-  if (!existsSync(file)) return { inputs: [], notices: [], procfile: new Map() }
+  if (!existsSync(file)) return Effect.succeed({ inputs: [], notices: [], procfile: new Map() })
+
   const text = TextFile.readSync(file)
-  const { commands, ignoredLines } = Procfile.parse(text ?? "")
-  const notices = text === undefined
-    ? [`${file} was ignored because it is not a UTF-8 text file of at most 64 KiB`]
-    : ignoredLines.slice(0, 5).map((line) => `${file}:${line} was ignored: expected TYPE: COMMAND`)
-  return { inputs: [file], notices, procfile: commands }
+  if (text === undefined) return Effect.fail(failed(`${file} is not a readable UTF-8 text file of at most 64 KiB`))
+
+  const { commands, ignoredLines } = Procfile.parse(text)
+  const notices = ignoredLines.slice(0, 5).map((line) => `${file}:${line} was ignored: expected TYPE: COMMAND`)
+  return Effect.succeed({ inputs: [file], notices, procfile: commands })
 }
 
 const visibilityOf = (fields: FunctionJson.Decoded) =>
@@ -92,7 +95,15 @@ export const findIn = (
 /** Reads a function's settings, including its project's defaults. Pass `known` if the project is already loaded. */
 export const read = Effect.fn("FunctionSettings.read")(
   function*(path: string, environment?: string, known?: Project.Member) {
-    const bare: Settings = { path, env: {}, limits: {}, external: [], files: [], fields: {}, ...readProcfile(path) }
+    const bare: Settings = {
+      path,
+      env: {},
+      limits: {},
+      external: [],
+      files: [],
+      fields: {},
+      ...yield* readProcfile(path)
+    }
     const defaults = known ? bare : { ...bare, notices: [...Project.describeIgnored(path), ...bare.notices] }
     const member = known ?? (yield* Effect.mapError(Project.findMember(path), failed))
     const home = Project.settingsDirectoryOf(path)

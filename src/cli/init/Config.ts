@@ -86,10 +86,7 @@ export const readText = (file: string): string => {
 }
 
 /** Reads a file that may mention a setting, whatever its encoding. */
-export const readLoosely = (file: string): string => {
-  const bytes = FileTree.read(file)
-  return TextFile.decode(bytes) ?? bytes.toString("latin1")
-}
+export const readLoosely = (file: string): string => TextFile.decodeLossy(FileTree.read(file))
 
 /** Parses JSON with comments, TOML or YAML. Errors name the file and the line. */
 export const parse = (file: string): unknown => {

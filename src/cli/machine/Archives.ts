@@ -63,7 +63,7 @@ export const node = Effect.fnUntraced(
         message: `--node-archive: the machine needs ${name}`
       })
     }
-    const sums = (TextFile.decode(yield* get("SHASUMS256.txt")) ?? "").split(/[\r\n]/)
+    const sums = TextFile.decodeLossy(yield* get("SHASUMS256.txt")).split(/[\r\n]/)
     const expected = sums.map((line) => line.trim().split(/\s+\*?/)).find(([, file]) => file === name)?.[0]
       ?.toLowerCase()
     const archive = expected === undefined ? undefined : archiveOf(yield* get(name))

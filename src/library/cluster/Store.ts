@@ -8,6 +8,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import type * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
+import * as Crc32 from "../../os/Crc32.ts"
 import * as Bytes from "../wire/Bytes.ts"
 
 /** A file operation failed. `Full`: out of disk space. `Permission`: access denied. `Path`: invalid path.
@@ -111,25 +112,13 @@ export const readEach = <E>(
 const magic = Uint8Array.of(0x53, 0x48, 0x4f, 0x46, 1)
 const headerBytes = magic.length + 8
 
-const table = Uint32Array.from({ length: 256 }, (_, n) => {
-  let c = n
-  for (let k = 0; k < 8; k++) c = c & 1 ? 0xedb88320 ^ (c >>> 1) : c >>> 1
-  return c
-})
-
-const crc32 = (bytes: Uint8Array): number => {
-  let crc = 0xffffffff
-  for (const byte of bytes) crc = (table[(crc ^ byte) & 0xff] ?? 0) ^ (crc >>> 8)
-  return (crc ^ 0xffffffff) >>> 0
-}
-
 /** Adds a length and checksum header, so that `unseal` can detect corruption. */
 export const seal = (bytes: Uint8Array): Uint8Array => {
   const sealed = new Uint8Array(headerBytes + bytes.length)
   sealed.set(magic)
   const view = new DataView(sealed.buffer)
   view.setUint32(magic.length, bytes.length)
-  view.setUint32(magic.length + 4, crc32(bytes))
+  view.setUint32(magic.length + 4, Crc32.of(bytes))
   sealed.set(bytes, headerBytes)
   return sealed
 }
@@ -139,7 +128,7 @@ export const unseal = (sealed: Uint8Array): Option.Option<Uint8Array> => {
   if (sealed.length < headerBytes || magic.some((byte, i) => sealed[i] !== byte)) return Option.none()
   const view = new DataView(sealed.buffer, sealed.byteOffset, sealed.byteLength)
   const bytes = sealed.subarray(headerBytes)
-  return view.getUint32(magic.length) === bytes.length && view.getUint32(magic.length + 4) === crc32(bytes)
+  return view.getUint32(magic.length) === bytes.length && view.getUint32(magic.length + 4) === Crc32.of(bytes)
     ? Option.some(bytes)
     : Option.none()
 }

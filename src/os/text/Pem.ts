@@ -117,7 +117,7 @@ export const parse = (text: string): Result.Result<KeyPair, string> =>
 /** Returns the PEM text of a file, converting it from DER if necessary. Returns undefined for any other format. */
 export const fromFile = (bytes: Buffer): string | undefined => {
   // Comments may be in a legacy encoding, but the blocks themselves are ASCII.
-  const text = TextFile.decode(bytes) ?? bytes.toString("latin1")
+  const text = TextFile.decodeLossy(bytes)
   if (text.includes("-----BEGIN ")) return text
   const readers = [
     () => new Crypto.X509Certificate(bytes).toString(),

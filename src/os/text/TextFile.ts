@@ -1,17 +1,12 @@
 /** Reads text files in the encodings that editors commonly use, and replaces them safely. */
+import { getBOMEncoding } from "@exodus/bytes/encoding-lite.js"
 import { randomUUID } from "node:crypto"
 import * as Fs from "node:fs"
 
 const maxSmallBytes = 65_536
 
-const decoderFor = ([first, second]: Uint8Array): InstanceType<typeof TextDecoder> => {
-  const encoding = first === 0xff && second === 0xfe
-    ? "utf-16le"
-    : first === 0xfe && second === 0xff
-    ? "utf-16be"
-    : "utf-8"
-  return new TextDecoder(encoding, { fatal: true })
-}
+const decoderFor = (bytes: Uint8Array, { fatal = true } = {}): InstanceType<typeof TextDecoder> =>
+  new TextDecoder(getBOMEncoding(bytes) ?? "utf-8", { fatal })
 
 /** Decodes UTF-8, or UTF-16 with a BOM, and strips the BOM. Returns undefined if the bytes are invalid. */
 export const decode = (bytes: Uint8Array): string | undefined => {
@@ -21,6 +16,9 @@ export const decode = (bytes: Uint8Array): string | undefined => {
     return undefined
   }
 }
+
+/** Like `decode`, but replaces invalid bytes with U+FFFD. Use it to search a file, and never to read a value from it. */
+export const decodeLossy = (bytes: Uint8Array): string => decoderFor(bytes, { fatal: false }).decode(bytes)
 
 /** Decodes a regular file of any size, in pieces. Throws if its bytes are invalid. */
 export function* readChunks(path: string): Generator<string> {

@@ -68,7 +68,8 @@ export const classify = (directory: string): Kind => {
     return { _tag: "Foreign", problem: `it cannot be read: ${SystemError.messageOf(bytes.failure)}` }
   }
 
-  const text = TextFile.decode(bytes.success) ?? bytes.success.toString("latin1").replaceAll("\0", "")
+  // A project file in the wrong encoding must still be recognized, so that reading it fails.
+  const text = TextFile.decodeLossy(bytes.success).replaceAll("\0", "")
   const root = JsonText.parse(text, { lenient: true })
   if ("cause" in root) return judge(marksOfText(text), `it is not valid JSON at line ${root.line}`)
 

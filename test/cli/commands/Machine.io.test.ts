@@ -16,6 +16,7 @@ import { set, unset as unsetting } from "../../../src/cli/commands/MachineSet.ts
 import { upgrade } from "../../../src/cli/commands/MachineUpgrade.ts"
 import { toJson } from "../../../src/cli/Failure.ts"
 import { Session } from "../../../src/cli/Session.ts"
+import * as Floor from "../../../src/library/cluster/state/Floor.ts"
 import * as ClusterKey from "../../../src/library/membership/ClusterKey.ts"
 import { answering } from "../fixtures/Answering.ts"
 import * as Sessions from "../fixtures/Sessions.ts"
@@ -25,7 +26,7 @@ const { key, running, survey } = FakeMachines
 const token = `shoal_${"t".repeat(43)}`
 const archive = `node-${process.version}-linux-x64.tar.gz`
 const sums = `${hash("sha256", "node")}  ${archive}\n`
-const member = (id: string, address: string, release = "0.4.0") => ({
+const member = (id: string, address: string, release = "0.12.0") => ({
   id,
   address,
   release,
@@ -74,9 +75,13 @@ beforeEach(() => {
   folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-machines-"))
   machine = FakeMachines.install(folder)
   vi.stubEnv("PATH", `${folder}/bin:${process.env.PATH}`)
-  release("cli", "0.4.0")
+  release("cli", "0.12.0")
   served = {
     "/readyz": {},
+    "/system/machines": [],
+    "/system/volumes": [],
+    "/system/baseline": { started: [], served: [], outcomes: [] },
+    "/system/baseline/verify": [],
     "/system/members": [member("web", "10.0.0.1:7946")],
     [`/${process.version}/SHASUMS256.txt`]: sums,
     [`/${process.version}/${archive}`]: "node"
@@ -94,7 +99,7 @@ const run = async (command: Effect.Effect<void, Parameters<typeof toJson>[0], Se
   const entry = Path.join(folder, "cli/cli/main.js")
   const result = await Effect.runPromise(command.pipe(
     Effect.match({ onFailure: toJson, onSuccess: () => JSON.parse(printed.stdout) }),
-    Effect.provideService(Session, { ...session, version: "0.4.0", entry, env })
+    Effect.provideService(Session, { ...session, version: "0.12.0", entry, env })
   ))
   return { ...result, stderr: printed.stderr, stdout: printed.stdout }
 }
@@ -137,19 +142,19 @@ describe("shoal machine add", { concurrent: false }, () => {
   it("gives a later machine the cluster's current keys and release", async () => {
     logIn("web")
     const primary = await fingerprint(key(2))
-    const upgraded = JSON.stringify({ version: "0.5.0", entry: "/var/lib/shoal/programs/0.5.0-ab/cli/shoal.js" })
-    release("next", "0.5.0")
+    const upgraded = JSON.stringify({ version: "0.13.0", entry: "/var/lib/shoal/programs/0.13.0-ab/cli/shoal.js" })
+    release("next", "0.13.0")
     const web = existing("web", { ...running(first, { keys: [key(1), key(2)], primary }), served: upgraded })
     web.write({ pack: execFileSync("tar", ["-czf", "-", "-C", `${folder}/next`, "."]) })
     const own = fresh({}, { route: "10.0.0.1 dev eth1 src 10.0.0.2 uid 0" })
     served["/system/members"] = () => [
-      member("web", "10.0.0.1:7946", "0.5.0"),
-      ...Fs.existsSync(own.path("install.script")) ? [member("web-2", "10.0.0.2:7946", "0.5.0")] : []
+      member("web", "10.0.0.1:7946", "0.13.0"),
+      ...Fs.existsSync(own.path("install.script")) ? [member("web-2", "10.0.0.2:7946", "0.13.0")] : []
     ]
-    expect(await adding("root@new")).toMatchObject({ name: "web-2", release: "0.5.0", members: 2 })
-    expect(web.read("pack.script")).toContain("-C /var/lib/shoal/programs/0.5.0-ab .")
+    expect(await adding("root@new")).toMatchObject({ name: "web-2", release: "0.13.0", members: 2 })
+    expect(web.read("pack.script")).toContain("-C /var/lib/shoal/programs/0.13.0-ab .")
     expect(own.read("install.script")).toContain(`'${key(2)}\n${key(1)}'`)
-    expect(own.read("install.script")).toContain("/opt/shoal/releases/0.5.0/cli/main.js")
+    expect(own.read("install.script")).toContain("/opt/shoal/releases/0.13.0/cli/main.js")
     expect(web.read("seeds.script")).toContain(`"add":["10.0.0.2:7946"]`)
   })
 
@@ -311,7 +316,7 @@ describe("a login over SSH", { concurrent: false }, () => {
       .toBe(`no node responds\nweb should be running, but its service was stopped\n${text}`)
   })
 
-  it("still works after 0.3.0 has dropped the list of machines", async () => {
+  it("works with a login that has no list of machines", async () => {
     put(
       "shoal/contexts.json",
       JSON.stringify({ current: "c", contexts: [{ name: "c", server: "ssh://root@a", token }] })
@@ -375,11 +380,22 @@ describe("changing every machine", { concurrent: false }, () => {
     expect(machines.flatMap(({ changes }) => changes())).toEqual([])
   })
 
+  it("names the steps for a cluster that is too old for a live upgrade", async () => {
+    const machines = cluster()
+    served["/system/members"] = names.map((name) => member(name, "x", name === "b" ? "0.10.0" : "0.11.0"))
+    expect(await run(upgrade({ ...shared, finalize: false, releaseHold: undefined }))).toMatchObject({
+      reason: "unsupported",
+      message: expect.stringMatching(/runs 0\.10\.0.* needs 0\.11\.0/),
+      remedy: expect.stringContaining(Floor.steps)
+    })
+    expect(machines.flatMap(({ changes }) => changes())).toEqual([])
+  })
+
   it("does not send a release to a cluster that has a source of its own", async () => {
     const machines = cluster({ releases: "npm:shoal" })
-    served["/system/members"] = names.map((name) => member(name, "x", "0.3.0"))
+    served["/system/members"] = names.map((name) => member(name, "x", "0.11.0"))
     served["/system/release"] = {
-      running: "0.3.0",
+      running: "0.11.0",
       source: "",
       policy: "",
       found: null,
@@ -420,7 +436,7 @@ describe("shoal machine remove", { concurrent: false }, () => {
 
   it("repeats the node's warning about jobs that it left behind", async () => {
     logIn("a", "b")
-    const line = `level=INFO message="some jobs could not be handed over" jobs=2`
+    const line = `2 jobs could not be handed over`
     const a = existing("a")
     a.write({ uninstall: `${line}\n` })
     existing("b")

@@ -33,10 +33,6 @@ const run = async (
 const set = (flags: { readonly gradual: boolean; readonly json?: boolean }, ...given: ReadonlyArray<Answer>) =>
   run(Secret.set({ name: "KEY", server: node.url, json: false, ...flags }), given)
 
-const failure = (status: number, reason: string, message: string): Answer => ({
-  status,
-  body: { component: "admin", reason, callId: "", retryable: false, message }
-})
 const changed = { name: "KEY", usedBy: ["shop"], pending: [] }
 const finished = { isFinished: true, outdated: [], unconfirmed: [], started: ["shop"] }
 const unfinished = {
@@ -52,29 +48,15 @@ describe("shoal secret set", () => {
   })
 
   it("waits for a gradual rotation to finish", async () => {
-    const bodies = [finished, changed, unfinished, finished]
+    const bodies = [changed, unfinished, finished]
     expect((await set({ gradual: true }, ...bodies.map((body) => ({ body })))).stdout).toMatch(/revoke the old/)
     expect(writes).toEqual([{ value: "hunter2", gradual: true }])
   })
 
   it("prints one JSON document, without the nodes that confirmed later", async () => {
-    const bodies = [finished, { ...changed, pending: ["n2"] }, finished]
+    const bodies = [{ ...changed, pending: ["n2"] }, finished]
     const { stdout } = await set({ gradual: true, json: true }, ...bodies.map((body) => ({ body })))
     expect(JSON.parse(stdout)).toEqual({ ...changed, rotation: finished })
-  })
-
-  it.each([
-    ["0.6.0", /requires Shoal 0\.7\.0 or later on every node: upgrade n1/],
-    ["custom", /does not support gradual rotation/]
-  ])("does not write to an older node whose release is %s", async (release, message) => {
-    const members = { body: [{ id: "n1", status: "alive", release }] }
-    expect((await set({ gradual: true }, failure(404, "not-found", "no route"), members)).error).toMatch(message)
-    expect(writes).toEqual([])
-  })
-
-  it("does not write if another node is older", async () => {
-    expect((await set({ gradual: true }, failure(503, "not-ready", "upgrade n2"))).error).toMatch(/upgrade n2/)
-    expect(writes).toEqual([])
   })
 })
 

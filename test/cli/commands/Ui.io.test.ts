@@ -48,7 +48,7 @@ describe("shoal ui", () => {
       const answer = { component: "admin", reason: "not-found", callId: "", retryable: false }
       const { url } = yield* node(404, answer)
       const error = yield* Effect.flip(run(url, false))
-      assert.include(error.message, "has no dashboard")
+      assert.include(error.message, "is too old for this command")
     }))
 
   it("does not open a browser on a headless system", () => {

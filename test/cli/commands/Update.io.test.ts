@@ -8,7 +8,7 @@ import { answering } from "../fixtures/Answering.ts"
 import * as Sessions from "../fixtures/Sessions.ts"
 
 const [before, after] = ["a".repeat(64), "b".repeat(64)]
-const fresh = () => ({ release: "0.7.0", running: 0, peak: 0, isBusy: true, sent: new Map<string, object>() })
+const fresh = () => ({ running: 0, peak: 0, isBusy: true, sent: new Map<string, object>() })
 let state = fresh()
 beforeEach(() => void (state = fresh()))
 
@@ -19,7 +19,6 @@ const refuse = (status: number, reason: string) => ({
 
 /** Only functions whose names start with `member` are in a group. */
 const node = answering(async ({ body, method, url }) => {
-  if (url.startsWith("/system/members")) return { body: [{ id: "n1", status: "alive", release: state.release }] }
   const name = url.split("/")[3] ?? ""
   const options = name.startsWith("member") ? { group: "main" } : {}
   if (method === "GET") return { body: { version: before, limits: Manifest.defaults, options } }
@@ -84,12 +83,6 @@ describe("shoal update", () => {
       assert.strictEqual((await run(["shop", "blog"], flags)).code, 2)
     }
     assert.strictEqual((await run(["shop", "../x"], { group: "main" })).code, 2)
-    assert.strictEqual(state.sent.size, 0)
-  })
-
-  it("does not send a group to a node that would ignore it", async () => {
-    state.release = "0.6.0"
-    assert.match((await run(["shop", "blog"], { group: "main" })).message ?? "", /0\.7\.0 .* upgrade n1/)
     assert.strictEqual(state.sent.size, 0)
   })
 })

@@ -138,7 +138,7 @@ describe("shoal upgrade", () => {
     Effect.gen(function*() {
       for (const follow of [false, true]) {
         const { error } = yield* Effect.flip(run("status", { server: old.url, follow }))
-        assert.match(Failure.render(error), /does not support this command\n.*`shoal members` shows/)
+        assert.match(Failure.render(error), /is too old for this command.*\n.*`shoal members` shows/)
       }
     }))
 })

@@ -117,7 +117,7 @@ describe("shoal rollback", () => {
   it.effect("distinguishes an outdated node from an unknown function", () =>
     Effect.gen(function*() {
       const old = Failure.render(yield* Effect.flip(run(rollback("old"))))
-      assert.match(old, /does not support this command\n\s+Choose a newer node with --server URL/)
+      assert.match(old, /is too old for this command.*\n.*choose a newer node with --server URL/)
       const unknown = yield* Effect.flip(run(rollback("other")))
       assert.match(Failure.render(unknown), /no function x/)
       const explained = () => run((flags) => Effect.flatMap(KnownNames.explain(unknown, flags), Effect.fail))

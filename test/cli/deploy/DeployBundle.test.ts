@@ -17,6 +17,11 @@ afterAll(projects.close)
 const handler = "export default () => new Response()"
 const bundle = (files: Projects.Files, flags = {}) => projects.bundle(projects.write(files), flags)
 
+it("stops at a Procfile that is not UTF-8, because another command would run in its place", async () => {
+  const failure = Projects.failure(bundle({ "index.js": handler, "Procfile": Buffer.from("web: ./café", "latin1") }))
+  assert.match(await failure, /Procfile is not a readable UTF-8 text file/)
+})
+
 describe("An environment", () => {
   const files = {
     "index.js": handler,

@@ -385,10 +385,10 @@ provider: { environment: { A: "\${param:a}\${param:b}", LEVEL: "\${env:LEVEL, 'i
 
   it("a site without functions into a static site with its rules", async () => {
     const vercel = { redirects: [{ source: "/a", destination: "/" }] }
-    const { directory } = await translate({ "public/index.html": "", "vercel.json": vercel })
+    const { directory, settings } = await translate({ "public/index.html": "", "vercel.json": vercel })
     const { notices, runtime } = await projects.bundle(directory)
     assert.deepStrictEqual([runtime, notices], ["static", []])
-    assert.match(Fs.readFileSync(Path.join(directory, "public/_redirects"), "utf8"), /^\/a \/ /m)
+    assert.deepInclude(settings, { redirects: ["/a / 308!"] })
   })
 
   it.each([

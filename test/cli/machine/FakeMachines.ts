@@ -18,7 +18,7 @@ export const survey = (changes: Record<string, string | Uint8Array> = {}): strin
 /** The facts of a machine whose node is running. */
 export const running = (
   settings: object,
-  { keys = [key(1)], primary = "", removed = [] as Array<string>, version = "0.4.0" } = {}
+  { keys = [key(1)], primary = "", removed = [] as Array<string>, version = "0.12.0" } = {}
 ) => ({
   active: "active",
   node: `/opt/shoal/node/${process.version}/bin/node`,

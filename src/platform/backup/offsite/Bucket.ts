@@ -1,6 +1,7 @@
 /** Stores backups in an S3-compatible bucket. It uses only the credentials that it is given, and follows no redirects. */
 import { AwsV4Signer } from "aws4fetch"
 import * as Effect from "effect/Effect"
+import * as Xml from "effect/encoding/Xml"
 import * as Option from "effect/Option"
 import * as Schedule from "effect/Schedule"
 import * as Stream from "effect/Stream"
@@ -32,16 +33,26 @@ const hints: Readonly<Record<string, string>> = {
   RequestTimeTooSkewed: "correct this machine's clock"
 }
 
-const entities: Readonly<Record<string, string>> = { amp: "&", lt: "<", gt: ">", quot: "\"", apos: "'" }
+const noDocument: Xml.Element = { name: "", attributes: {}, children: [] }
 
-const unescape = (entity: string, isNumeric: string, name: string): string =>
-  isNumeric ? String.fromCharCode(Number(`0${name}`)) : entities[name] ?? entity
-
-const textsOf = (xml: Buffer | string, element: string): ReadonlyArray<string> =>
-  Array.from(
-    xml.toString().matchAll(new RegExp(`<${element}>([^<]*)</`, "g")),
-    ([, text = ""]) => text.replace(/&(#?)(\w{1,6});/g, unescape)
+/** Returns a response's root element. A proxy's error page or a truncated body has none, which `send` reports. */
+const parseXml = (body: Buffer): Effect.Effect<Xml.Element> =>
+  // A store that works for long sends white space first, even before the XML declaration.
+  Stream.make(body.toString().trimStart()).pipe(
+    Stream.pipeThroughChannel(Xml.decodeString()),
+    Stream.pipeThroughChannel(Xml.elements(["*"])),
+    Stream.runCollect,
+    Effect.match({ onSuccess: ([root = noDocument]) => root, onFailure: () => noDocument })
   )
+
+/** Lists the elements with a name, at any depth. */
+const findAll = (element: Xml.Element, name: string): ReadonlyArray<Xml.Element> =>
+  element.name === name
+    ? [element]
+    : element.children.flatMap((child) => typeof child === "string" ? [] : findAll(child, name))
+
+const textsOf = (element: Xml.Element, name: string): ReadonlyArray<string> =>
+  findAll(element, name).map(({ children }) => children.filter((child) => typeof child === "string").join(""))
 
 interface Request {
   readonly method: string
@@ -59,9 +70,6 @@ const baseOf = ({ addressing, endpoint, region }: Location, bucket: string): str
   const service = endpoint?.replace(/\/$/, "") ?? `https://s3.${region}.amazonaws.com`
   return addressing === "virtual" ? service.replace("://", `://${bucket}.`) : `${service}/${bucket}`
 }
-
-const hasElement = (xml: Buffer, name: string): boolean =>
-  new RegExp(`</${name}>|<${name}\\b[^<>]*/>`).test(xml.toString())
 
 const makeClient = (location: Location, bucket: string, options: Options) => {
   const { addressing, region = "us-east-1" } = location
@@ -92,9 +100,13 @@ const makeClient = (location: Location, bucket: string, options: Options) => {
       ({ cause }) => new OffsiteError({ message: `cannot reach ${base}: ${String(cause)}`, isTransient: true })
     )
     const { status } = response
-    if (status < 300 && (expects === undefined || hasElement(response.body, expects))) return response
-    const [code = ""] = textsOf(response.body, "Code")
-    const [text = ""] = textsOf(response.body, "Message")
+    if (status < 300 && expects === undefined) return { ...response, xml: noDocument }
+
+    const xml = yield* parseXml(response.body)
+    if (status < 300 && expects !== undefined && findAll(xml, expects).length > 0) return { ...response, xml }
+
+    const [code = ""] = textsOf(xml, "Code")
+    const [text = ""] = textsOf(xml, "Message")
     const detail = status < 300 && code === ""
       ? `${status} without a ${expects}; check that --endpoint is an S3 service`
       : `${status} ${code} ${text}`.slice(0, 200).trim()
@@ -156,7 +168,7 @@ export const make = (location: Location, options: Options): Destination => {
       }
       if (body.length === 0) return
       if (parts.length === maxParts) return yield* new OffsiteError({ message: "the backup exceeds 156 GiB" })
-      uploadId ??= textsOf((yield* begin).body, "UploadId")[0] ?? ""
+      uploadId ??= textsOf((yield* begin).xml, "UploadId")[0] ?? ""
       const partNumber = String(parts.length + 1)
       const { headers: { etag = "" } } = yield* send({ method: "PUT", key, body, query: { partNumber, uploadId } })
       const tag = etag.replaceAll("&", "&amp;").replaceAll("<", "&lt;")
@@ -196,11 +208,11 @@ export const make = (location: Location, options: Options): Destination => {
     let position: Readonly<Record<string, string>> = {}
     for (let pages = 0; pages < maxPages && keys.length <= maxListed; pages++) {
       const query = { "list-type": "2", prefix: folder + prefix, ...position }
-      const { body } = yield* send({ method: "GET", key: "", query, expects: "ListBucketResult" })
-      const page = textsOf(body, "Key")
+      const { xml } = yield* send({ method: "GET", key: "", query, expects: "ListBucketResult" })
+      const page = textsOf(xml, "Key")
       for (const key of page) keys.push(key.slice(folder.length))
-      if (textsOf(body, "IsTruncated")[0] !== "true") return keys
-      const [token] = textsOf(body, "NextContinuationToken")
+      if (textsOf(xml, "IsTruncated")[0] !== "true") return keys
+      const [token] = textsOf(xml, "NextContinuationToken")
       const after = page.at(-1)
       if (token && token === position["continuation-token"]) break
       if (token) position = { "continuation-token": token }
@@ -212,13 +224,17 @@ export const make = (location: Location, options: Options): Destination => {
     })
   })
 
-  const expiresBackups = (rule: string): boolean =>
-    rule.includes("<NoncurrentVersionExpiration") && !/<Tag>/.test(rule) && textsOf(rule, "Status")[0] === "Enabled" &&
+  const expiresBackups = (rule: Xml.Element): boolean =>
+    findAll(rule, "NoncurrentVersionExpiration").length > 0 && findAll(rule, "Tag").length === 0 &&
+    textsOf(rule, "Status")[0] === "Enabled" &&
     (folder + prefix).startsWith(textsOf(rule, "Prefix")[0] ?? "")
-  const hasExpiry = Effect.match(send({ method: "GET", key: "", query: { lifecycle: "" } }), {
-    onSuccess: ({ body }) => body.toString().split("<Rule>").some(expiresBackups),
-    onFailure: () => false
-  })
+  const hasExpiry = Effect.match(
+    send({ method: "GET", key: "", query: { lifecycle: "" }, expects: "LifecycleConfiguration" }),
+    {
+      onSuccess: ({ xml }) => findAll(xml, "Rule").some(expiresBackups),
+      onFailure: () => false
+    }
+  )
   const versioned =
     "the bucket has versioning, so deleted backups still take up space; give it a lifecycle rule that " +
     "expires noncurrent versions, and let the credentials read that rule"

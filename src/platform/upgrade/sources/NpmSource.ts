@@ -33,8 +33,7 @@ export interface Access {
 }
 
 /** Like npm, treats a missing file as empty. */
-const readText = (file: string): Promise<string> =>
-  Fs.readFile(file).then((bytes) => TextFile.decode(bytes) ?? bytes.toString(), () => "")
+const readText = (file: string): Promise<string> => Fs.readFile(file).then(TextFile.decodeLossy, () => "")
 
 /** Loads the project, user and global .npmrc files. */
 const loadConfig = (environment: NpmConfig.Environment): Effect.Effect<NpmConfig.Config> =>

@@ -21,9 +21,9 @@ const layersOf = (root: string, path: string): ReadonlyArray<string> =>
 /** Hides everything outside `root`, so that an app never picks up the machine's own packages. */
 export const filesIn = (root: string): Scripts.Files => ({
   read: (path) =>
-    layersOf(root, path).values().map((each) => orElse(() => Fs.readFileSync(each, "utf8"), undefined)).find((text) =>
-      text !== undefined
-    ),
+    layersOf(root, path).values().map((each) =>
+      orElse(() => new TextDecoder().decode(Fs.readFileSync(each)), undefined)
+    ).find((text) => text !== undefined),
   list: (path) => [...new Set(layersOf(root, path).flatMap((each) => orElse(() => Fs.readdirSync(each), [])))]
 })
 
