@@ -91,7 +91,7 @@ describe("shoal deploy", () => {
       )
     }))
 
-  it.effect("omits startup details for a 0.1.0 node", () =>
+  it.effect("omits the startup details if the node reports none", () =>
     Effect.gen(function*() {
       const { stdout } = yield* run([write("plain.ts", "")])
       assert.strictEqual(stdout, `deployed plain (abcdef012345, 0 bytes)\n${node.url}/function/plain\n`)

@@ -56,7 +56,7 @@ describe("WindowTuner", () => {
     assert.deepStrictEqual(connect()(1, 10 * roundTripMs), [Mux.Window])
   })
 
-  it("keeps the window that an older release expects", () => {
+  it("keeps the window of a peer that accepts no growth", () => {
     assert.deepStrictEqual(connect({ isOld: true })(1), [Mux.Window])
   })
 })
