@@ -214,7 +214,7 @@ export const pack = (options: Recipe): AssetPack => {
     const stored = { entry, parts: listed, ...fields, ...(platforms === undefined ? {} : { platforms }) }
     return { listed, index: AssetIndex.encode(stored) }
   }
-  // Prefer the inline format, which every release accepts.
+  // Prefer the inline format, which a node reads without fetching a part.
   const inline = files.length <= AssetIndex.inline.files && bytes <= AssetIndex.inline.bytes
     ? build(withInlineList(files, partition(groups, AssetIndex.inline.parts)))
     : undefined

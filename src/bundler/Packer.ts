@@ -366,7 +366,7 @@ export const packServer = async (server: Frameworks.Server, path: string, option
   const modules = module === undefined ? [] : [module, entry]
   const isProject = hasCommands || module !== undefined
   const packed = await packApp({ server, cwd, isProject, modules, start: script ?? { entry } }, options)
-  // Earlier releases derived the function name from these paths. Keep that name for backward compatibility.
+  // A path that the user gave names the function, as for any other file or directory.
   const keepsName = framework !== "Next.js" && (path === entry || (path === output && framework === "SvelteKit"))
   return {
     ...packed,

@@ -5,11 +5,10 @@
  * new version.
  *
  * An index that would exceed the `inline` limits keeps its file list in the first parts instead, so that a redeploy
- * uploads only the changed section of the list. This format needs feature level 2.
+ * uploads only the changed section of the list.
  *
- * Because the index takes the bundle's place, the manifest needs no extra field, and 0.1.0 nodes can store these
- * versions intact. If a 0.1.0 node tries to run the index, the module throws an explanatory error. An index is
- * untrusted input and may be malformed, so decoding must never throw. */
+ * Because the index takes the bundle's place, the manifest needs no extra field. An index is untrusted input and
+ * may be malformed, so decoding must never throw. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import { Digest } from "./Manifest.ts"
@@ -23,7 +22,7 @@ export const maxParts = 2048
 export const maxIndexBytes = 2 * 1024 * 1024
 /** Maximum size of a file list that is stored in parts. */
 export const maxListBytes = 32 * 1024 * 1024
-/** The limits of an index that contains its file list, which is the only format that nodes before 0.4.0 accept. */
+/** The limits of an index that contains its file list. */
 export const inline = { bytes: 256 * 1024 * 1024, files: 10_000, parts: 256 } as const
 const maxPathLength = 1000
 
@@ -78,6 +77,7 @@ export interface ListedFile {
   readonly executable: boolean
 }
 
+/** Marks an index. It is part of every index's digest, so it can never change. */
 const head =
   `throw new Error("this function has files beside its code, which need a node of a later release than 0.1.0")
 //# shoalFiles=`

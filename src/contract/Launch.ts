@@ -13,7 +13,7 @@ export interface Launch {
   /** The main module of a Node.js app. Required unless `command` or `script` is set. */
   readonly entry?: string
   /** A shell command line that runs in `cwd` as npm would run it, such as `npm start`. It takes precedence over `entry`
-   * and `command`, which 0.3.0 runs instead. A launch that has neither of those requires `FeatureLevel.v2`. */
+   * and `command`. */
   readonly script?: string
   /** The command as the user wrote it, for messages. */
   readonly label?: string
@@ -22,7 +22,7 @@ export interface Launch {
   /** Directories to add to the front of `PATH`. */
   readonly path?: ReadonlyArray<string>
   /** Whether the app's own code refers to the `PORT` variable. If it does, a server on a fixed port is not used until
-   * the app has had time to listen on `PORT`. If this is absent, the first server to listen is used, as in 0.3.0. */
+   * the app has had time to listen on `PORT`. If this is absent, the first server to listen is used. */
   readonly readsPort?: boolean
   /** Imports `entry` as a worker would, instead of running it as the main module. Its exported handler then takes
    * precedence over any server. */

@@ -73,11 +73,11 @@ export const Limits = Schema.Struct({
   /** A hard limit on instances per node. It is present only if a deploy explicitly set `instances` to its default
    * value, and it distinguishes that case from leaving `instances` unset. */
   maxInstances: Schema.optionalKey(Schema.Finite.check(between(1, 256, "instances"))),
-  /** Like `maxInstances`, for `concurrency`. Added in 0.5.0. */
+  /** Like `maxInstances`, for `concurrency`. */
   maxConcurrency: Schema.optionalKey(Schema.Finite.check(between(1, 10_000, "calls"))),
-  /** Like `maxInstances`, for `idleMs`. Added in 0.6.0. */
+  /** Like `maxInstances`, for `idleMs`. */
   maxIdleMs: Schema.optionalKey(Schema.Finite.check(between(1_000, 86_400_000, "milliseconds"))),
-  /** Like `maxInstances`, for `timeoutMs`. Added in 0.6.0. */
+  /** Like `maxInstances`, for `timeoutMs`. */
   maxTimeoutMs: Schema.optionalKey(Schema.Finite.check(between(10, longestCallMs, "milliseconds")))
 })
 export type Limits = typeof Limits.Type
@@ -166,22 +166,6 @@ export const canonical = (draft: Draft): string =>
     sorted(draft.env),
     ...(draft.options === undefined ? [] : [Options.canonical(draft.options)])
   ])
-
-/** The fields that record a limit as explicitly set to its default value, and the limit that each belongs to. */
-const markers = [
-  ["maxInstances", "instances"],
-  ["maxConcurrency", "concurrency"],
-  ["maxIdleMs", "idleMs"],
-  ["maxTimeoutMs", "timeoutMs"]
-] as const
-
-/** Lists the limits that a client may have received, starting with the ones that it sent back. An older client drops
- * the markers that it does not know. */
-export const withLostMarkers = (limits: Limits): ReadonlyArray<Limits> =>
-  markers.filter(([marker, name]) => limits[marker] === undefined && limits[name] === defaults[name]).reduce(
-    (found, [marker, name]) => [...found, ...found.map((each) => ({ ...each, [marker]: limits[name] }))],
-    [limits]
-  )
 
 /** Fills in missing limits from `defaults`. */
 export const withDefaults = (limits: PartialLimits | undefined): Limits => ({ ...defaults, ...limits })

@@ -19,7 +19,7 @@ export const Publication = Schema.Struct({
   root: Schema.String,
   /** The files and directories in it that are not public. */
   withheld: Schema.Array(Schema.String),
-  /** The files among them that only a guess withholds. Absent before 0.9.0. */
+  /** The files among them that only a guess withholds. */
   guessed: Schema.optionalKey(Schema.Array(Schema.String)),
   /** The prefix of the paths under `public` and `private`, if the next comparison may ask for those lists. */
   base: Schema.optionalKey(Schema.String),

@@ -13,7 +13,7 @@ export const settingsFile = ".shoal-site.json"
 export interface SettingsFile {
   readonly redirects: string
   readonly headers: string
-  /** Whether `:name.html` has a placeholder. It is plain text in the sites that releases before 0.6.0 deployed. */
+  /** Whether `:name.html` has a placeholder. Otherwise, it is plain text. */
   readonly extensions?: boolean
 }
 
@@ -35,7 +35,7 @@ export type Files = Pick<ReadonlySet<string>, "has">
 
 export interface Site {
   readonly files: Files
-  /** Absent if the site was deployed before 0.4.0. */
+  /** See `Bundles.withdrawsEarlierFiles` for a site without them. */
   readonly settings: Settings | undefined
 }
 

@@ -24,7 +24,7 @@ const Connections = Schema.Struct({ members: Schema.Array(Schema.String), databa
 type Connections = typeof Connections.Type
 
 export class ConnectionRpc extends RpcGroup.make(
-  /** Returns whether the node can use all of these connections. Since 0.4.0. */
+  /** Returns whether the node can use all of these connections. */
   Rpc.make("ConnectionProbe", { payload: Connections, success: Schema.Boolean })
 ) {}
 

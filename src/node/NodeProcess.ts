@@ -14,7 +14,6 @@ import * as HttpProbe from "../os/net/HttpProbe.ts"
 import * as ServiceManager from "../os/process/ServiceManager.ts"
 import * as IdleHeap from "../os/v8/IdleHeap.ts"
 import * as V8Flags from "../os/v8/V8Flags.ts"
-import * as IsolationSettings from "../platform/config/IsolationSettings.ts"
 import type { NodeConfig } from "../platform/config/NodeConfig.ts"
 import type * as InPlace from "../platform/upgrade/drivers/InPlace.ts"
 import * as LaunchInfo from "../platform/upgrade/drivers/LaunchInfo.ts"
@@ -23,6 +22,7 @@ import type { GatewayThread } from "../runtime/gateway/GatewayThread.ts"
 import * as Node from "./Node.ts"
 import * as NodeShutdown from "./NodeShutdown.ts"
 import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
+import * as OldLauncher from "./upgrade/OldLauncher.ts"
 import * as Resume from "./upgrade/Resume.ts"
 
 const pollInterval = "50 millis"
@@ -43,7 +43,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
     const sockets = yield* inheritedSockets(config)
     const { program } = config
     if (config.releases !== undefined && config.release !== program.version) return yield* releaseFlagConflict(config)
-    const launchInfo = isLaunched() ? yield* readLaunchInfo(config.dataDir) : undefined
+    const launchInfo = yield* readLaunchInfo(config, sockets)
     const resumed: Resume.Resumed<typeof config> = launchInfo?.home === undefined
       ? yield* Resume.resume(config, { program, args: process.argv.slice(2), env: process.env, sockets })
       : { config, home: launchInfo.home }
@@ -52,7 +52,6 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       ...resumed.home,
       ...(launchInfo?.installed === undefined ? {} : { installed: launchInfo.installed })
     }
-    yield* checkInstalled(config, home.installed.version)
     InstalledPackage.setInstallation(home.installed.entry)
     // A replacement node cannot become master until it has proved healthy.
     const own = launched === undefined ? resumed.config : {
@@ -126,13 +125,25 @@ const afterLeaving = ({ failure, next }: InPlace.Successor): Effect.Effect<void,
 
 const loadUpgrades = Effect.promise(() => import("./upgrade/NodeUpgrades.ts"))
 
-const isLaunched = (): boolean => process.env[LaunchInfo.variable] !== undefined
+/** Returns undefined if an operator started the node. */
+const readLaunchInfo = Effect.fnUntraced(function*(config: NodeConfig, sockets: ServiceManager.Sockets) {
+  const { env } = process
+  const file = env[LaunchInfo.variable]
+  if (file === undefined) return undefined
 
-const readLaunchInfo = (folder: string) =>
-  Effect.promise(() => import("../platform/upgrade/drivers/External.ts")).pipe(
-    Effect.flatMap((external) => external.readLaunchInfo(process.env, folder)),
-    Effect.mapError(({ message }) => new Node.NodeError({ reason: "configuration", message }))
+  const external = yield* Effect.promise(() => import("../platform/upgrade/drivers/External.ts"))
+  const info = yield* Effect.mapError(
+    external.readLaunchInfo(env, config.dataDir),
+    ({ message }) => new Node.NodeError({ reason: "configuration", message })
   )
+  if (info === undefined) return undefined
+
+  yield* Effect.mapError(
+    OldLauncher.decline(config, { info, file }, { env, sockets }),
+    ({ message }) => new Node.NodeError({ reason: "stopped", message })
+  )
+  return info
+})
 
 /** Waits until the data directory is unlocked. During a rollback, the node that last used the directory may still be
  * finishing calls. No timeout is needed here, because the launch as a whole has a timeout. */
@@ -141,13 +152,6 @@ const awaitUnlocked = (folder: string): Effect.Effect<void> =>
     Effect.retry({ while: ({ pid }) => pid !== undefined, schedule: Schedule.spaced(pollInterval) }),
     Effect.ignore // the node reports other errors when it opens the directory
   )
-
-/** The installed release starts first, and runs the node itself if the upgraded release keeps crashing. */
-const checkInstalled = (config: NodeConfig, version: string): Effect.Effect<void, Node.NodeError> => {
-  const reason = IsolationSettings.explainUnsupported(config, version)
-  const message = `${reason}, and it is the installed release that this node falls back to; install the current release`
-  return reason === undefined ? Effect.void : Effect.fail(new Node.NodeError({ reason: "configuration", message }))
-}
 
 const releaseFlagConflict = ({ release }: NodeConfig) =>
   new Node.NodeError({

@@ -55,11 +55,6 @@ describe("a large pack", () => {
     }
   })
 
-  it("needs feature level 2 only past the old limits", () => {
-    assert.match(assets.newFeature ?? "", /more than 10000 files/)
-    assert.isUndefined(AssetPack.pack({ source: "app", entry: "main.js", files: files.slice(0, 10_000) }).newFeature)
-  })
-
   it("changes little of the data and the file list when a file is added", () => {
     const changed = pack([{ path: "src/a.js", bytes: text(0, 50), executable: false }])
     const added = [...changed.sizes].filter(([digest]) => !assets.sizes.has(digest))

@@ -68,13 +68,3 @@ describe("Manifest", () => {
     )
   })
 })
-
-describe("Manifest.withLostMarkers", () => {
-  it("includes the limits from which an older client has dropped fields", () => {
-    const limits = { ...Manifest.defaults, instances: 2 }
-    const candidates = Manifest.withLostMarkers(limits)
-    assert.strictEqual(candidates[0], limits)
-    assert.deepInclude(candidates, { ...limits, maxConcurrency: 100, maxTimeoutMs: 30_000 })
-    assert.isFalse(candidates.some((each) => "maxInstances" in each))
-  })
-})

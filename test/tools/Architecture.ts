@@ -19,7 +19,7 @@ export const layout = [
   "os",
   ...group("library", "swim wire actor membership peers events cluster replicated stores hooks settings member"),
   ..."contract sdk bundler".split(" "),
-  ...group("platform", "lazy catalog secrets tokens domains certificates placement volumes telemetry"),
+  ...group("platform", "lazy stored catalog secrets tokens domains certificates placement volumes telemetry"),
   ...group(
     "platform",
     "rollout config jobs kv upgrade api workflows deploy declaration projects backup health admin dashboard"
@@ -32,12 +32,12 @@ const folders = layout.map(withoutGroup)
 /** Keeps code that runs in its own thread or process from loading the control plane. */
 const isIsolatedFrom = (from: string, to: string): boolean =>
   from === "mux" || from === "executor" || from === "bundler"
-    ? to !== "os" && to !== "contract" && to !== "sdk" && to !== "mux"
+    ? to !== "os" && to !== "contract" && to !== "sdk" && to !== "stored" && to !== "mux"
     : from === "gateway" && (to === "cluster" || to === "catalog")
 
 /** The folders that may use Node.js APIs. Everything else also runs in the simulator. */
 const platformFolders = [
-  "os hooks settings member certificates/acme telemetry/otel config jobs/database upgrade/sources upgrade/drivers",
+  "os stored hooks settings member certificates/acme telemetry/otel config jobs/database upgrade/sources upgrade/drivers",
   "kv/database bundler declaration backup/offsite health/host executor gateway node cli build sdk/kv testing/functions"
 ].join(" ").split(" ")
 
@@ -268,10 +268,13 @@ export const headers: Rule = (files) =>
     `${file}: opens without a comment`
   )
 
+/** The gate waits for the next feature level, and a test holds the node to the contract. */
+const unreached = ["src/platform/catalog/FeatureCheck.ts", "src/platform/stored/BundleContract.ts"]
+
 /** Every file must be reachable from an entry point. Skipped if there is no `src/index.ts`. */
 export const deadFiles: Rule = (files) => {
   if (!files.has("src/index.ts")) return []
-  const reached = new Set([...files.keys()].filter(isEntry))
+  const reached = new Set([...[...files.keys()].filter(isEntry), ...unreached])
   for (const file of reached) {
     for (const { specifier } of parse(files.get(file) ?? "").imports) {
       const target = resolve(file, specifier)
@@ -372,6 +375,7 @@ const unsupervisedForks: Readonly<Record<string, number>> = {
   "src/node/NodeProcess.ts": 2,
   "src/node/NodeShutdown.ts": 2,
   "src/node/storage/CloneGuard.ts": 1,
+  "src/node/upgrade/OldPeers.ts": 1,
   "src/platform/admin/MemberRoutes.ts": 1,
   "src/platform/api/ProgressStream.ts": 1,
   "src/platform/catalog/Assets.ts": 1,

@@ -134,7 +134,6 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "acknowledging catalog changes with fewer copies",
       "Run `shoal doctor` to find the full or read-only disk. The copies are restored once it is writable."
     ],
-    ["restoring options that older nodes ignore", "Upgrade the nodes that `cause` names."],
     ["a bundle received from a peer", "Check that peer's disk."],
     ["apps run in a hidden directory", "Use a `--data-dir` in which no segment starts with a dot."],
     ["function assets were modified", "Find out which program is writing to the data directory."],

@@ -28,7 +28,7 @@ export interface Call {
   readonly addedQuery: string
   /** Set for a scheduled run. */
   readonly run: { readonly cron: string; readonly time: string } | undefined
-  /** Undefined on nodes before 0.7.0. */
+  /** Undefined if no executor has started the router, as in a test. */
   readonly about: About | undefined
   /** The stage of a REST API, and whether the client's path began with it. `url` lacks it. */
   readonly stage: { readonly name: string; readonly isInPath: boolean } | undefined

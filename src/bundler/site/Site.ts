@@ -128,8 +128,8 @@ export interface Declared {
   readonly rules: Routing.Rules
 }
 
-/** Turns on placeholders before an extension if the rules have one. Earlier releases deployed such rules as plain text,
- * so a loop that they cause must not fail the deploy. */
+/** Turns on placeholders before an extension if the rules have one. If that causes a loop, the rules stay plain
+ * text. */
 const chooseSyntax = (plain: SiteIndex.SettingsFile, files: SiteIndex.Files, isRouted: (path: string) => boolean) => {
   if (!/\/:[a-z]\w*\.\w/i.test(`${plain.redirects}\n${plain.headers}`)) return { texts: plain }
   const texts: SiteIndex.SettingsFile = { ...plain, extensions: true }

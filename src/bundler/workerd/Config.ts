@@ -64,7 +64,7 @@ export interface CommandOptions extends Choices {
 }
 
 export interface Plan extends Config {
-  /** The first field of the file. It is absent in 0.8.0, whose launcher `shoal d1` does not use. */
+  /** The first field of the file. Without it, `shoal d1` does not use the deployed launcher. */
   readonly revision?: 2
   readonly choices?: Choices
   readonly stores: ReadonlyArray<Store>

@@ -75,9 +75,9 @@ export const Volumes = Schema.Array(VolumePath).check(
 /** A version's optional settings. `VersionLevel` says which release each one needs on every node. */
 export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
-  /** Maps each key-value binding to a shared namespace, or to `true` for a private one. Added in 0.8.0. */
+  /** Maps each key-value binding to a shared namespace, or to `true` for a private one. */
   kv: Schema.optionalKey(KvBindings),
-  /** Lets the bindings run transactions, which need the store's tiebreaker. Added in 0.11.0. */
+  /** Lets the bindings run transactions, which need the store's tiebreaker. */
   transactions: Schema.optionalKey(Schema.Literal(true)),
   /** The variables and secret references that `shoal env` set. Each deploy carries them over. */
   keptEnv: Schema.optionalKey(
@@ -91,11 +91,11 @@ export const Options = Schema.Struct({
   singleInstance: Schema.optionalKey(Schema.Literal(true)),
   /** Handlers with the same group share an instance on each node. */
   group: Schema.optionalKey(Group),
-  /** With `sampled`, a group looks less often for the version's changes to shared objects. Added in 0.9.0. */
+  /** With `sampled`, a group looks less often for the version's changes to shared objects. */
   groupChecks: Schema.optionalKey(Schema.Literals(["strict", "sampled"])),
-  /** With `local`, each node that gets calls for the version starts an instance. Added in 0.9.0. */
+  /** With `local`, each node that gets calls for the version starts an instance. */
   placement: Schema.optionalKey(Schema.Literals(["auto", "local"])),
-  /** The project that owns the function. Only a project deploy sets it, and other deploys keep it. Added in 0.9.0. */
+  /** The project that owns the function. Only a project deploy sets it, and other deploys keep it. */
   project: Schema.optionalKey(Owner),
   /** The path that an instance must answer with a 2xx or 3xx status. */
   health: Schema.optionalKey(Health),
@@ -115,7 +115,7 @@ export const Options = Schema.Struct({
   buffering: Schema.optionalKey(Schema.Literals(["on", "off"])),
   /** Present if the version runs as its own process instead of as a bundle in a worker thread. */
   runtime: Schema.optionalKey(Schema.Literal("process")),
-  /** Present if the version runs on workerd. `schema` identifies its D1 migrations. Added in 0.8.0. */
+  /** Present if the version runs on workerd. `schema` identifies its D1 migrations. */
   workerd: Schema.optionalKey(Schema.Struct({ version: Label, platform: Label, schema: Label })),
   /** Present if the version is a static site. If `spa` is set, `index.html` is served for any unknown page. */
   static: Schema.optionalKey(Schema.Struct({ spa: Schema.optionalKey(Schema.Boolean) })),

@@ -21,7 +21,7 @@ export const Schedule = Schema.Struct({
       Schema.isPattern(/^\/[!-~]{0,199}$/, { message: "expected a URL path such as \"/tasks/nightly\"" })
     )
   ),
-  /** A shell command to run instead of calling `path`. Requires feature level 3. */
+  /** A shell command to run instead of calling `path`. */
   command: Schema.optionalKey(Command),
   /** How many missed runs to catch up on. */
   missed: Schema.optionalKey(Schema.Literals(["one", "all", "none"])),

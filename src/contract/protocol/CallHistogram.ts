@@ -20,7 +20,6 @@ export interface Buckets {
   readonly counts: ReadonlyArray<number>
 }
 
-/** Nodes older than 0.6.0 do not count instance events. */
 export interface CallHistogram extends Buckets, Partial<Readonly<Record<InstanceEvent, number>>> {
   readonly name: string
   readonly errors: number

@@ -32,7 +32,7 @@ export interface CallSample extends Figures {
   readonly latencies: CallHistogram.Buckets
   /** Oldest first. */
   readonly lastCalls: ReadonlyArray<LastCall>
-  /** The calls in each status class, from 1xx to 5xx. Nodes older than 0.8.0 omit this field and the next two. */
+  /** The calls in each status class, from 1xx to 5xx. */
   readonly statuses?: ReadonlyArray<number>
   readonly work?: ReadonlyArray<Work.Tally>
   readonly causes?: ReadonlyArray<Causes.Cause>

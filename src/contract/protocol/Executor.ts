@@ -139,11 +139,11 @@ export interface CallHead {
   readonly timeoutMs: number
   /** Nesting depth when functions call other functions. */
   readonly depth: number
-  /** The scheme and host that the caller used, such as `https://shop.example`. Not sent by 0.1.0 nodes. */
+  /** The scheme and host that the caller used, such as `https://shop.example`. */
   readonly origin?: string | undefined
-  /** The path prefix that the caller used, such as `/function/hello`. Not sent by 0.1.0 nodes. */
+  /** The path prefix that the caller used, such as `/function/hello`. */
   readonly base?: string | undefined
-  /** The caller's IP address. Not sent by 0.1.0 nodes. */
+  /** The caller's IP address. */
   readonly client?: string | undefined
   readonly hasBody?: boolean | undefined
 }

@@ -34,7 +34,7 @@ interface Repeatable {
 interface Conditional {
   /** The version that the key must have, or null if it must not exist. */
   readonly ifVersion?: string | null | undefined
-  /** Also accepts another version with this `Operations.fingerprint`, such as a renewal. Since feature level 7. */
+  /** Also accepts another version with this `Operations.fingerprint`, such as a renewal. */
   readonly orContent?: string | undefined
 }
 
@@ -57,7 +57,7 @@ export interface List extends Consistency {
   /** Starts after this key, such as the `next` field of the previous page. */
   readonly after?: string | undefined
   readonly limit: number
-  /** An older node ignores these two, and its page then lacks `isExtended`. */
+  /** The page confirms these two with `isExtended`. */
   readonly isReversed?: boolean | undefined
   readonly withValues?: boolean | undefined
 }
@@ -67,12 +67,12 @@ export interface Put extends Target, Lifetime, Repeatable, Conditional {
   readonly value: Uint8Array
   /** JSON text. */
   readonly metadata?: string | undefined
-  /** Makes the lifetime apply only if the write creates the key. Since feature level 7. */
+  /** Makes the lifetime apply only if the write creates the key. */
   readonly keepsLifetime?: boolean | undefined
 }
 
 /** Replaces the lifetime of a key, or answers `Missing`. A value that is stored in parts is `too-large`, because parts
- * belong to one version. Since feature level 7. */
+ * belong to one version. */
 export interface Touch extends Target, Lifetime, Repeatable, Conditional {
   readonly _tag: "Touch"
 }
@@ -105,7 +105,7 @@ export interface Claim {
 }
 
 /** Applies all of `writes` if every check holds, and otherwise none. They get the same version. Without writes, the
- * version is empty. Since feature level 9. */
+ * version is empty. */
 export interface Commit {
   readonly _tag: "Commit"
   readonly namespace: string
@@ -115,7 +115,7 @@ export interface Commit {
 }
 
 /** Reads a key once its version differs from `version`, where null stands for a missing key. Without one, it reads at
- * once. The result has every acknowledged write, and none that a failover could undo. Since feature level 9. */
+ * once. The result has every acknowledged write, and none that a failover could undo. */
 export interface Await extends Target {
   readonly _tag: "Await"
   readonly version?: string | null | undefined

@@ -11,7 +11,7 @@ export interface Version {
 
 export const urlVariable = "SHOAL_KV_URL"
 export const tokenVariable = "SHOAL_KV_TOKEN"
-/** The path of `KvClientMain`. Since 0.11.0. */
+/** The path of `KvClientMain`. */
 export const clientVariable = "SHOAL_KV_CLIENT"
 /** Lists the bindings, separated by commas. */
 export const bindingsVariable = "SHOAL_KV_BINDINGS"

@@ -107,7 +107,7 @@ export type StartupResult =
     readonly _tag: "NotStarted"
     readonly reason: Executor.StartReason
     readonly message: string
-    /** Null if the instance did not exit by itself. Absent if a node before 0.6.0 ran the check. */
+    /** Null if the instance did not exit by itself. */
     readonly exitCode?: number | null
     readonly lines: ReadonlyArray<string>
     readonly tookMs: number
@@ -132,14 +132,14 @@ export interface PoolLoad {
 
 /** A node's spare capacity and the versions that it runs. */
 export interface NodeLoad {
-  /** Such as `linux-x64-glibc`. Not sent by nodes before 0.8.0. */
+  /** Such as `linux-x64-glibc`. */
   readonly platform?: string
   readonly spareCores: number
-  /** See `Executor.cpuShortage`. Not sent by nodes before 0.8.0. */
+  /** See `Executor.cpuShortage`. */
   readonly cpuShortage?: number
   readonly freeMb: number
-  /** The part of `freeMb` that an instance can use without causing another to stop. Not sent by nodes before 0.7.0. */
-  readonly spareMb?: number
+  /** The part of `freeMb` that an instance can use without causing another to stop. */
+  readonly spareMb: number
   readonly totalMb: number
   readonly instances: number
   readonly maxInstances: number
@@ -156,7 +156,7 @@ export interface NodeLoad {
   readonly rotated?: ReadonlyArray<string>
   /** The versions that run outside their group on this node. Absent if there are none. */
   readonly separations?: ReadonlyArray<Group.Separation>
-  /** The measured size of each function's instances, in MiB. Not sent by nodes before 0.5.0. */
+  /** The measured size of each function's instances, in MiB. */
   readonly sizes?: ReadonlyArray<readonly [name: string, mb: number]>
 }
 

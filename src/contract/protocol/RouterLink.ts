@@ -1,5 +1,5 @@
-/** The interface between a function's router, the executor and the CLI. Either side may be from an earlier release,
- * which ignores it. PURE. */
+/** The interface between a function's router, the executor and the CLI. Deployed functions contain it, so it
+ * can only grow; see `stored/BundleContract.ts`. PURE. */
 
 /** The executor calls the method with this name on a module's default export, before any call. */
 export const onStart: unique symbol = Symbol.for("shoal.onStart")
@@ -25,7 +25,7 @@ export interface StopOptions {
 
 export interface Instance {
   readonly name: string
-  /** Since 0.11.0. `TestFunctions` has none. */
+  /** `TestFunctions` has none. */
   readonly version?: string
   /** Runs `dispose` within the shutdown grace. Unlike a SIGTERM listener, it does not count as background work. With
    * `unlessHandled`, it is skipped if the function handles the signal, because that listener may need the resources. */

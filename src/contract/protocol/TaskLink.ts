@@ -31,9 +31,9 @@ export interface Exit {
   readonly message: string
   /** Names the data that the command wrote outside the volume, and says how to keep it. */
   readonly warning?: string
-  /** Whether masking changed the output. Nodes older than 0.6.0 send neither this nor `inputRead`. */
+  /** Whether masking changed the output. */
   readonly isMasked?: boolean
-  /** Whether an unmasked stream had a secret. Nodes older than 0.7.0 do not look. */
+  /** Whether an unmasked stream had a secret. */
   readonly isExposed?: boolean
   /** How many bytes of its input the command read. */
   readonly inputRead?: number

@@ -3,12 +3,6 @@
  * A function has one volume, which holds all the paths that it declares. On disk, each path has a directory of its own
  * at the top of the volume, so an app can never replace one path's parent with a symlink. */
 
-/** The settings of a version that decide how many instances it has. */
-interface Settings {
-  readonly limits: { readonly instances: number; readonly maxInstances?: number }
-  readonly options?: { readonly volumes?: ReadonlyArray<string>; readonly singleInstance?: true }
-}
-
 /** The part of a volume's record that gateways receive. `id` changes whenever the data is moved or replaced. */
 export interface Location {
   readonly node: string
@@ -91,15 +85,6 @@ export const precedes = (a: string, b: string): boolean => a.replaceAll("/", "\0
 /** Lets the app write to a file that comes from a project, even if it is read-only there. */
 export const writable = (item: Item): Item =>
   item instanceof Uint8Array ? item : { ...item, mode: item.mode | (item.kind === "directory" ? 0o700 : 0o600) }
-
-/** Duplicates a value in `Manifest.defaults`, which the gateway's thread does not load. */
-export const defaultInstances = 4
-
-/** Whether only one instance may use the volume at a time, because the user has not asked for more. */
-export const isExclusive = ({ limits, options }: Settings): boolean =>
-  options?.volumes !== undefined &&
-  (options.singleInstance === true ||
-    (limits.maxInstances ?? (limits.instances === defaultInstances ? 1 : limits.instances)) === 1)
 
 /** The extensions of the files that a volume can keep without their directory. */
 export const fileExtensions = ["db", "db3", "sqlite", "sqlite3", "json", "jsonl", "yaml", "yml", "csv", "txt"]

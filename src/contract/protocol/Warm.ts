@@ -12,7 +12,7 @@ export interface History {
   readonly startMs: number
   /** The memory of one instance, in MiB. */
   readonly sizeMb: number
-  /** True if an instance was dormant, so that the function may outlive its idle timeout. Absent before 0.8.0. */
+  /** True if an instance was dormant, so that the function may outlive its idle timeout. */
   readonly isDormant?: boolean
 }
 

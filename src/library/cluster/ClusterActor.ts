@@ -41,7 +41,8 @@ import * as RouteLookup from "./routing/RouteLookup.ts"
 import type { Answer, Input, Output } from "./state/ClusterMessage.ts"
 import * as ClusterState from "./state/ClusterState.ts"
 import type { ClusterView } from "./state/ClusterView.ts"
-import * as NodeMeta from "./state/NodeMeta.ts"
+import * as Floor from "./state/Floor.ts"
+import type * as NodeMeta from "./state/NodeMeta.ts"
 import type * as Store from "./Store.ts"
 
 export class ClusterActor extends Context.Service<ClusterActor, {
@@ -87,14 +88,14 @@ export interface Tiers {
   /** The gossip item key for the reign. */
   readonly itemKey: string
   /** Returns undefined for a member that is not in the group. */
-  readonly readMeta: (bytes: Uint8Array) => NodeMeta.NodeMeta | undefined
+  readonly readMeta: (bytes: Uint8Array, startedAt: number) => NodeMeta.NodeMeta | undefined
   /** How long a master that is shutting down tries to hand over its role. */
   readonly retireMs: number
 }
 
 export const itemKey = "reign"
 
-const nodeTiers: Tiers = { itemKey, readMeta: NodeMeta.decode, retireMs: 2000 }
+const nodeTiers = (startedAt: number): Tiers => ({ itemKey, readMeta: Floor.readMeta(startedAt), retireMs: 2000 })
 
 const unpacedMembers = 32
 const msPerMember = 0.5
@@ -130,9 +131,9 @@ const makeShell = Effect.fnUntraced(function*(options: Options) {
   const scope = yield* Effect.scope
   const membership = yield* Membership
   const store = yield* ReignStore.make
-  const { bootId, id } = yield* membership.self
+  const { bootId, id, startedAt } = yield* membership.self
   const self: Run = { id, bootId }
-  const { tiers = nodeTiers } = options
+  const { tiers = nodeTiers(startedAt) } = options
   const state = ClusterState.make({
     self,
     readMeta: tiers.readMeta,

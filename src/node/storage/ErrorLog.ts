@@ -105,7 +105,7 @@ export const make = (dataDir: string): ErrorLog => {
     Effect.uninterruptible
   )
 
-  /** An earlier release, which saved nothing, may have run in this directory. */
+  /** Records since when the log is complete, because the node may have run in this directory without one. */
   const markStart = Effect.flatMap(Clock.currentTimeMillis, (now) =>
     Effect.ignore(Effect.tryPromise(async () => {
       await Fs.mkdir(folder, { recursive: true, mode: 0o700 })

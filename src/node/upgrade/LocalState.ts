@@ -12,7 +12,7 @@ type Home = Pick<LaunchInfo.Home, "dataDir" | "installed">
  * as the fallback. */
 export const takeOver = Effect.fnUntraced(function*(home: Home, node: ActiveRelease.ActiveRelease) {
   const before = yield* Effect.promise(() => ActiveRelease.read(home.dataDir))
-  const previous = before?.version === node.version ? before.fallback : before ?? home.installed
+  const previous = before?.version === node.version ? before.fallback : ActiveRelease.newest(home.installed, before)
   const fallback = previous !== undefined && ActiveRelease.isNewer(node, previous)
     ? { fallback: { version: previous.version, entry: previous.entry } }
     : {}

@@ -27,7 +27,7 @@ const variable = "SHOAL_RESUMED"
 const decode = Schema.decodeUnknownOption(Schema.fromJsonString(LaunchInfo.Home.fields.installed))
 
 /** `counted` is set if the installed release counted this start (see `CrashLoop`) before re-executing. Counting that
- * early catches a new release that crashes while loading. Release 0.2.0 does not count starts, and omits the field. */
+ * early catches a new release that crashes while loading. The installed release may be of any age, and may omit it. */
 const decodeCounted = Schema.decodeUnknownOption(
   Schema.fromJsonString(Schema.Struct({ counted: Schema.Literal(true) }))
 )
@@ -52,10 +52,9 @@ const homeOf = (
 })
 
 /** Replaces this process with `entry`. Returns only on failure, with the reason. */
-const execRelease = async (
+export const exec = async (
   config: NodeConfig,
-  { args, env, program, sockets }: Invocation,
-  entry: string
+  { args, entry, env, sockets }: Reexec.Next & Pick<Invocation, "sockets">
 ): Promise<string> => {
   if (!Fs.existsSync(entry)) return `${entry} does not exist`
   const key = config.keys?.[0]
@@ -66,7 +65,6 @@ const execRelease = async (
       args,
       env: {
         ...env,
-        [variable]: JSON.stringify({ ...program, counted: true }),
         ...socketEnv,
         ...(key === undefined ? {} : { SHOAL_KEY: ClusterKey.format(key) })
       }
@@ -100,9 +98,10 @@ export const resume = Effect.fnUntraced(function*<C extends NodeConfig>(
   if (last === undefined) return { config, home }
   const mustCount = ActiveRelease.isNewer(last, installed) && Option.isNone(decodeCounted(resumedBy))
   const served = mustCount ? yield* CrashLoop.countStart(root, last) : last
-  const { entry, version } = ActiveRelease.isNewer(served, installed) ? served : installed
+  const { entry, version } = ActiveRelease.newest(installed, served)
   if (version !== started.program.version && (resumedBy === undefined || served !== last)) {
-    const problem = yield* Effect.promise(() => execRelease(config, { ...started, program: installed }, entry))
+    const env = { ...started.env, [variable]: JSON.stringify({ ...installed, counted: true }) }
+    const problem = yield* Effect.promise(() => exec(config, { ...started, entry, env }))
     yield* Effect.annotateLogs(
       Effect.logWarning("cannot start the last active release; falling back to the installed release"),
       { version, problem }

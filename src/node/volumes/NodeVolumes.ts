@@ -25,7 +25,6 @@ import * as VolumeUsers from "../../runtime/executor/process/VolumeUsers.ts"
 import * as Bubblewrap from "../../runtime/executor/sandbox/Bubblewrap.ts"
 import type { Profile } from "../../runtime/executor/sandbox/Sandbox.ts"
 import * as Scan from "../../runtime/executor/scan/Scan.ts"
-import * as DataVersion from "../storage/DataVersion.ts"
 import * as NodeStore from "../storage/NodeStore.ts"
 import { VolumeReader } from "./VolumeReader.ts"
 import * as VolumeWriter from "./VolumeWriter.ts"
@@ -102,7 +101,7 @@ const recreate = async (copy: string, name: string): Promise<void> => {
   }
 }
 
-export const makeDisk = (root: string, { dataDir, isolation, name }: Omit<Options, "homeDir" | "isSlot">): Disk => {
+export const makeDisk = (root: string, { isolation, name }: Pick<Options, "isolation" | "name">): Disk => {
   const location = (copy: string): string => Path.join(root, "data", copy)
   const explain = (cause: unknown): VolumeError => {
     if (Schema.is(VolumeError)(cause)) return cause
@@ -179,8 +178,7 @@ export const makeDisk = (root: string, { dataDir, isolation, name }: Omit<Option
           await Directory.remove(each)
         }
       }),
-    markInUse: (isInUse) =>
-      attempt(() => DataVersion.mark(dataDir, isInUse).then(() => isInUse ? keepBallast(root) : undefined))
+    reserve: attempt(() => keepBallast(root))
   }
 }
 

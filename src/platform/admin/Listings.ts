@@ -55,7 +55,7 @@ export const status = Effect.fnUntraced(function*(
     ...(grant?.functions === undefined
       ? { functions: yield* catalog.count, routes: yield* catalog.routes }
       : yield* countOwn(grant.functions)),
-    ...(replication === undefined ? {} : { replication }),
+    ...(replication === undefined ? {} : { replication: { ...replication, unverified: [] } }),
     rollout: releases.length === 0
       ? null
       : Object.fromEntries(releases.map(([name, release]) => [name, toShare(release)])),

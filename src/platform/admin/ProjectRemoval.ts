@@ -58,7 +58,7 @@ const awaitWriters = Effect.fnUntraced(function*(versions: ReadonlyArray<Manifes
   ) => id)
 })
 
-/** Has the master remove the preview again soon. 0.9.0 drops the mark and keeps `ms`, which must therefore be long. */
+/** Has the master remove the preview again soon. */
 const toRepeat = (owner: ProjectNames.Owner, now: number): ProjectRecord.ProjectRecord => ({
   ...ProjectRecord.empty(owner),
   isRemoving: true,

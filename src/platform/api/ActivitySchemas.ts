@@ -39,7 +39,7 @@ export type Activity = typeof Activity.Type
 export const History = Schema.Struct({
   ...Activity.fields,
   problems: Schema.Array(Schema.Struct({ isWarning: Schema.Boolean, text: Schema.String, remedy: Schema.String })),
-  /** The recent calls by status class. An abandoned call has none. Since 0.8.0, as is `work`. */
+  /** The recent calls by status class. An abandoned call has none. */
   statuses: Schema.optionalKey(Schema.Struct({
     "1xx": Schema.Finite,
     "2xx": Schema.Finite,

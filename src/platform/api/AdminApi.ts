@@ -286,12 +286,12 @@ export class FunctionsGroup extends HttpApiGroup.make("functions").add(
     error
   }).annotateMerge(summary("Upload one part of a function's assets", { access: ["deploy", "always"] })),
   HttpApiEndpoint.get("backup", "/system/backup", {
-    query: { allowMissing: Schema.optionalKey(Schema.Boolean), format: Schema.optionalKey(Schema.Int) },
+    query: { allowMissing: Schema.optionalKey(Schema.Boolean) },
     success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
     error
   }).annotateMerge(summary("Stream a backup of all functions, including their secrets")),
   HttpApiEndpoint.post("backupWithPassphrase", "/system/backup", {
-    query: { allowMissing: Schema.optionalKey(Schema.Boolean), format: Schema.optionalKey(Schema.Int) },
+    query: { allowMissing: Schema.optionalKey(Schema.Boolean) },
     payload: SecretSchemas.PassphraseKey,
     success: HttpApiSchema.StreamUint8Array({ contentType: "application/x-tar" }),
     error

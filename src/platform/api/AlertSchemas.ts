@@ -23,7 +23,7 @@ export const Status = Schema.Struct({
   /** The webhook's format, or null if there is no webhook. */
   webhook: Schema.NullOr(Format),
   hasHeartbeat: Schema.Boolean,
-  /** Whether the webhook also gets warnings. Added in 0.7.0. */
+  /** Whether the webhook also gets warnings. */
   warnings: Schema.optionalKey(Schema.Boolean),
   /** The problems that have been announced, and have not recovered yet. */
   open: Schema.Array(

@@ -26,11 +26,11 @@ export const SavedVolume = Schema.Struct({
     isAtomic: Schema.optionalKey(Schema.Boolean),
     /** Set if the R2 buckets did not fit, so that they are those of an earlier snapshot, if any. */
     hasStaleBuckets: Schema.optionalKey(Schema.Literal(true)),
-    /** The number of paths that could not be read. Absent before 0.7.0. */
+    /** The number of paths that could not be read. */
     omitted: Schema.optionalKey(Schema.Int)
   })),
   settings: Schema.optionalKey(Settings),
-  /** Why the backup lacks the volume's current data, or null if it has it. Absent before 0.6.0. */
+  /** Why the backup lacks the volume's current data, or null if it has it. */
   problem: Schema.optionalKey(Schema.NullOr(Schema.String)),
   /** Set with a problem, if the snapshot is the volume's latest one. After a restore, that has an earlier time than the
    * snapshots that it replaced. */

@@ -29,7 +29,7 @@ export class StartFailed extends Schema.Error<StartFailed>("StartFailed")({
   error: Schema.String,
   source: Schema.NullOr(Schema.Struct({ file: Schema.String, line: Schema.Finite, column: Schema.Finite })),
   remedy: Schema.NullOr(Schema.String),
-  /** Null if the function did not exit by itself. Absent before 0.6.0. */
+  /** Null if the function did not exit by itself. */
   exitCode: Schema.optionalKey(Schema.NullOr(Schema.Finite)),
   /** The function's last log lines. */
   lines: Schema.Array(Schema.String)

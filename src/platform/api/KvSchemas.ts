@@ -49,13 +49,12 @@ export const Status = Schema.Struct({
     /** The median time for which a write waits for it, once the holders have had a few seconds of writes. */
     latencyMs: Schema.optionalKey(Schema.Finite)
   })),
-  /** Added in 0.9.0, as are the other optional fields. */
   completeCopies: Schema.optionalKey(Schema.Finite),
-  /** Three, or one for each node that is running or is a holder. Added in 0.10.0. */
+  /** Three, or one for each node that is running or is a holder. */
   promisedCopies: Schema.optionalKey(Schema.Finite),
-  /** Why writes are waiting, if they are. Added in 0.10.0. */
+  /** Why writes are waiting, if they are. */
   pause: Schema.optionalKey(Schema.String),
-  /** While copies are lacking, the running nodes that cannot hold one, and why. Added in 0.10.0. */
+  /** While copies are lacking, the running nodes that cannot hold one, and why. */
   excluded: Schema.optionalKey(Schema.Array(Schema.Struct({ node: Schema.String, message: Schema.String }))),
   /** The running nodes that cannot hold a copy at the moment. */
   delayed: Schema.optionalKey(Schema.Array(Schema.Struct({ node: Schema.String, message: Schema.String }))),
@@ -63,7 +62,7 @@ export const Status = Schema.Struct({
   tiebreaker: Schema.optionalKey(Schema.NullOr(Schema.String)),
   /** The largest of the namespaces that the token may see, while the store is available. */
   largest: Schema.optionalKey(Schema.Array(Schema.Struct({ name: Schema.String, bytes: Schema.Finite }))),
-  /** After a recovery that can break the atomicity of transactions. Added in 0.11.0. */
+  /** After a recovery that can break the atomicity of transactions. */
   warnings: Schema.optionalKey(Schema.Array(Schema.String)),
   bytes: Schema.Finite,
   maxBytes: Schema.Finite,

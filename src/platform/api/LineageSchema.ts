@@ -5,7 +5,7 @@ import * as Schema from "effect/Schema"
 export const Lineage = Schema.Struct({
   /** The time of the latest backup of each writer, which is the last part of a backup's name. */
   writers: Schema.Record(Schema.String, Schema.Finite),
-  /** Releases before 0.8.0 recorded no writers, so every backup up to their last one counts. */
+  /** Every backup up to this time counts, whatever its writer. */
   inheritedUntil: Schema.Finite
 })
 export type Lineage = typeof Lineage.Type

@@ -112,9 +112,9 @@ export const Listed = Schema.Struct({
   takenAt: Schema.String,
   /** An `unverified` backup is being uploaded, or its upload was cut off. */
   state: Schema.Literals(["verified", "incomplete", "unverified"]),
-  /** Null if they are unknown, because the backup has another passphrase or was taken by 0.6.0. */
+  /** Null if they are unknown, because the backup has another passphrase or no summary. */
   gaps: Schema.NullOr(Schema.Array(Gap)),
-  /** The gaps in the key-value store. They are not among `gaps`, where the 0.7.0 CLI would reject them. */
+  /** The gaps in the key-value store, which are not among `gaps`. */
   namespaceGaps: Schema.optionalKey(Schema.Array(Gap)),
   /** Set if the backup has this cluster's ID, but the cluster did not take it. */
   isForeign: Schema.optionalKey(Schema.Literal(true))
@@ -137,14 +137,14 @@ export type Preview = typeof Preview.Type
 export const Status = Schema.Struct({
   /** Null if off-site backups are off. `node` is the node that has the directory. */
   plan: Schema.NullOr(Schema.Struct({ ...Plan.fields, node: Schema.optionalKey(Schema.String) })),
-  /** Is part of the name of each of this cluster's backups. Absent until they are first enabled, and before 0.7.0. */
+  /** Is part of the name of each of this cluster's backups. Absent until they are first enabled. */
   clusterId: Schema.optionalKey(Schema.String),
   /** Whether a backup is running, or has been requested. */
   isBusy: Schema.Boolean,
   nextAt: Schema.NullOr(Schema.String),
   /** The latest backup that is complete and was verified. */
   lastGood: Schema.NullOr(Schema.Struct({ name: Schema.String, takenAt: Schema.String, bytes: Schema.Finite })),
-  /** Where the latest backup was stored, even if backups are now off. Absent before 0.7.0. */
+  /** Where the latest backup was stored, even if backups are now off. */
   lastDestination: Schema.optionalKey(Schema.String),
   /** Why the latest attempt gave no good backup. */
   error: Schema.NullOr(Schema.String),

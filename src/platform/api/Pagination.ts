@@ -1,7 +1,7 @@
 /** Paginates a list that is sorted by name, using `?limit=N&after=CURSOR`.
  *
  * The cursor is the last name on a page, so it stays valid as the list changes. If `limit` is omitted, the whole list
- * is returned, because 0.1.0 clients do not paginate. */
+ * is returned. */
 import * as Effect from "effect/Effect"
 import { type AdminError, badRequest } from "./AdminError.ts"
 import * as Schemas from "./Schemas.ts"

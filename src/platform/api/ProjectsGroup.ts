@@ -8,7 +8,7 @@ import * as ProjectSchemas from "./ProjectSchemas.ts"
 import * as Schemas from "./Schemas.ts"
 
 const access = ["deploy", "projectInPath"] as const
-/** Labels the revision. Unlike a field of the body, a parameter does not make an older node reject the request. */
+/** Labels the revision. */
 const commit = Schema.optionalKey(Schema.String)
 const change = {
   params: name,

@@ -87,6 +87,6 @@ export const Restarted = Schema.Struct({
 /** `script` if the live version runs a start script, and `legacy` if it was deployed before start scripts were run. */
 export const Start = Schema.Struct({
   start: Schema.Literals(["script", "legacy", "other"]),
-  /** True if a `legacy` version has no server. Absent before 0.6.0. */
+  /** True if a `legacy` version has no server. */
   isHandler: Schema.optionalKey(Schema.Boolean)
 })

@@ -20,7 +20,7 @@ export const Snapshot = Schema.Struct({
   omitted: Schema.optionalKey(Schema.Int),
   /** How many of those are damaged SQLite databases, which the snapshot has as they were, with their journals. */
   damaged: Schema.optionalKey(Schema.Int),
-  /** The running nodes that have the whole snapshot. Only `describe` lists them, and only nodes of 0.6.0 or later. */
+  /** The running nodes that have the whole snapshot. Only `describe` lists them. */
   copies: Schema.optionalKey(Schema.Array(Schema.String))
 })
 

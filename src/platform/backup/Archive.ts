@@ -3,9 +3,9 @@
  *     shoal-backup.json                 format version and creation time
  *     secrets/SHA256                    an encrypted secret or private key
  *     tokens/SHA256                     an access token's hash and permissions
- *     volumes/NAME/record/SHA256        a volume's paths and its latest snapshot (format 2)
+ *     volumes/NAME/record/SHA256        a volume's paths and its latest snapshot
  *     volumes/NAME/blobs/SHA256         a blob of that snapshot
- *     kv/COPY/SHA256                    a part of a copy of a key-value namespace (format 3; see `KvBackup`)
+ *     kv/COPY/SHA256                    a part of a copy of a key-value namespace (see `KvBackup`)
  *     kv/record/SHA256                  a namespace's name, and which copy before it is complete
  *     functions/NAME/record/SHA256      versions, environments, aliases and history
  *     functions/NAME/files/SHA256       an asset part (stored before the first bundle that uses it)
@@ -14,7 +14,7 @@
  *
  * Each entry is named after its checksum, so the reader can detect corruption. `end.json` records the number of
  * entries, so the reader can also detect truncation. A function's directory contains all of its code and assets, except
- * that format 4 omits the parts that an earlier function has. Only one entry is held in memory at a time. */
+ * for the parts that an earlier function has. Only one entry is held in memory at a time. */
 import * as Digest from "effect/crypto/Digest"
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
@@ -29,16 +29,14 @@ import * as Sha256 from "../../os/Sha256.ts"
 import * as BufferGarbage from "../../os/v8/BufferGarbage.ts"
 import { SavedFunction, SavedNamespace, SavedVolume } from "../api/BackupSchemas.ts"
 import * as SecretSchemas from "../secrets/SecretSchemas.ts"
+import * as Archives from "../stored/Archives.ts"
 import { TokenRecord } from "../tokens/TokenRecord.ts"
 
-/** A backup uses the oldest format that can hold its data, so that earlier releases can read it. */
-export const format = 4
+const format = 4
 const headerPath = "shoal-backup.json"
 const endPath = "end.json"
 /** The maximum combined number of secrets, private keys and tokens. */
 const maxCredentials = 40_000
-/** A smaller saving does not justify a format that earlier releases cannot read. */
-const minSharedBytes = 2 ** 20
 const entryPath = /^functions\/([a-z0-9-]{1,63})\/(record|files|bundles)\/([0-9a-f]{64})$/
 
 const kvPath = /^kv\/(record|\d{1,9})\/([0-9a-f]{64})$/
@@ -47,7 +45,7 @@ const volumePath = /^volumes\/([a-z0-9-]{1,63})\/(record|blobs)\/([0-9a-f]{64})$
 const FormatJson = Schema.fromJsonString(Schema.Struct({ format: Schema.Int }))
 const HeaderJson = Schema.fromJsonString(
   Schema.Struct({
-    format: Schema.Literals([1, 2, 3, format]),
+    format: Schema.Literals(Archives.formats),
     createdAt: Schema.DateTimeUtcFromString,
     functions: Schema.Int
   })
@@ -106,34 +104,10 @@ export interface Contents<E> {
   /** Each volume's record is followed by its blobs. */
   readonly volumes?: ReadonlyArray<readonly [SavedVolume, Stream.Stream<Omit<Blob, "kind">, E>]>
   readonly kv?: Stream.Stream<KvItem, E> | undefined
-  /** Selects format 4. See `isWorthSharing`. */
-  readonly sharesParts?: boolean
   /** Loads a bundle or an asset part. If it is not found, it is left out of the archive, and `read` later reports the
    * affected versions as missing. */
   readonly load: (digest: string) => Effect.Effect<Option.Option<Uint8Array>, E>
 }
-
-/** Whether several functions have the same large parts, as all Workers on workerd do. */
-export const isWorthSharing = Effect.fnUntraced(
-  function*<E>({ functions, load }: Pick<Contents<E>, "functions" | "load">) {
-    const earlier = new Set<string>()
-    let sharedBytes = 0
-    for (const { function: { versions } } of functions) {
-      const sizes = new Map<string, number>()
-      const apps = versions.filter(({ options }) => (options?.runtime ?? options?.static) !== undefined)
-      for (const bundle of new Set(apps.map((each) => each.bundle))) {
-        for (const { digest, size } of Option.toArray(yield* load(bundle)).flatMap(partsOf)) sizes.set(digest, size)
-      }
-
-      for (const [digest, size] of sizes) {
-        if (earlier.has(digest)) sharedBytes += size
-        earlier.add(digest)
-      }
-      if (sharedBytes >= minSharedBytes) return true
-    }
-    return false
-  }
-)
 
 /** Skips the parts in `files`, and adds the others to it. */
 const blobsOf = <E>(saved: SavedFunction, load: Contents<E>["load"], files: Set<string>): Stream.Stream<Blob, E> => {
@@ -158,7 +132,7 @@ const blobsOf = <E>(saved: SavedFunction, load: Contents<E>["load"], files: Set<
 
 /** Encodes a backup. Blobs are loaded only as fast as the output is consumed. */
 export const write = <E>(
-  { createdAt, functions, kv, load, secrets = [], sharesParts = false, tokens = [], volumes = [] }: Contents<E>
+  { createdAt, functions, kv, load, secrets = [], tokens = [], volumes = [] }: Contents<E>
 ): Stream.Stream<Uint8Array, E | Tar.TarError> =>
   Stream.suspend(() => {
     let entries = secrets.length + tokens.length
@@ -174,7 +148,7 @@ export const write = <E>(
       const record = toJson(RecordJson, saved)
       return Stream.fromEffect(checksum(record)).pipe(
         Stream.map((digest) => ({ kind: "record", digest, bytes: record })),
-        Stream.concat(blobsOf(saved, load, sharesParts ? written : new Set())),
+        Stream.concat(blobsOf(saved, load, written)),
         Stream.map(({ bytes, digest, kind }) => {
           entries++
           return file(`functions/${saved.function.name}/${kind}/${digest}`, bytes)
@@ -192,11 +166,7 @@ export const write = <E>(
       BufferGarbage.addLean(item.bytes.length)
       return Stream.succeed(file(`kv/${item.copy}/${Sha256.hex(item.bytes)}`, item.bytes))
     })
-    const header = {
-      format: sharesParts ? format : kv !== undefined ? 3 : volumes.length > 0 ? 2 : 1,
-      createdAt,
-      functions: functions.length
-    } as const
+    const header = { format, createdAt, functions: functions.length } as const
     return Stream.succeed(file(headerPath, toJson(HeaderJson, header)))
       .pipe(
         Stream.concat(directory("secrets", SecretJson, secrets)),
@@ -238,7 +208,7 @@ interface Reader {
     readonly bundles: Set<string>
     readonly shared: Set<string>
   }
-  /** In format 4, the parts of all functions so far. */
+  /** The parts of all functions so far, if the format shares them. */
   files?: Set<string>
 }
 
@@ -258,7 +228,7 @@ const readHeader = Effect.fnUntraced(function*(reader: Reader, bytes: Uint8Array
     return yield* new ArchiveError({ reason: "newer-format", message })
   }
   reader.phase = "body"
-  if (found.format === format) reader.files = new Set()
+  if (Archives.sharesParts(found.format)) reader.files = new Set()
   return [{ _tag: "Header", ...yield* fromJson(HeaderJson, bytes, headerPath) }]
 })
 

@@ -32,8 +32,7 @@ export const backup = Effect.fnUntraced(function*(query: Query, passphrase?: Pas
   // The margin leaves time to respond before the request times out.
   const allowMissing = query.get("allowMissing") === "true"
   const withinMs = Lifecycle.maxRequestMs - 60_000
-  const format = Number(query.get("format"))
-  const { body, problems } = yield* ClusterBackup.prepare({ allowMissing, format, withinMs, passphrase })
+  const { body, problems } = yield* ClusterBackup.prepare({ allowMissing, withinMs, passphrase })
   return AdminResponse.bytes(
     "application/x-tar",
     body.pipe(

@@ -1,6 +1,6 @@
 /** The catalog's records of off-site backups: the operator's plan, and the latest attempt. PURE.
  *
- * The latest write wins. Older nodes replicate these values without reading them. */
+ * The latest write wins. */
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Manifest from "../../contract/Manifest.ts"
@@ -15,7 +15,7 @@ export const name = Manifest.FunctionName.make("cluster")
 const Plan = Schema.Struct({
   ...OffsiteSchemas.Plan.fields,
   node: Schema.optionalKey(Schema.String),
-  /** Changes whenever an operator names another destination. Absent if 0.6.0 wrote the plan. */
+  /** Changes whenever an operator names another destination. */
   destinationId: Schema.optionalKey(Schema.String),
   /** The root of a directory's file system at that time. */
   mountPoint: Schema.optionalKey(Schema.String),
@@ -62,7 +62,7 @@ const Attempt = Schema.Struct({
     /** See `Mount`. */
     mountRoot: Schema.optionalKey(Schema.String)
   })),
-  /** Whether the attempt's backup is in the `Lineage`. Absent if a release before 0.8.0 wrote this record. */
+  /** Whether the attempt's backup is in the `Lineage`. See `Values.isUntraced`. */
   isTraced: Schema.optionalKey(Schema.Literal(true)),
   /** See `Summary`. */
   round: Schema.optionalKey(Schema.String),

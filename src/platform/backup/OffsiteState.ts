@@ -10,6 +10,7 @@ import * as AdminError from "../api/AdminError.ts"
 import type * as OffsiteSchemas from "../api/OffsiteSchemas.ts"
 import { iso } from "../api/RolloutView.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as Values from "../stored/Values.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
 import * as Lineage from "./Lineage.ts"
 import { backupsIn } from "./offsite/Destination.ts"
@@ -68,14 +69,14 @@ export const change = Effect.fnUntraced(function*(
 export const off = (): AdminError.Failure =>
   AdminError.badRequest("off-site backups are off; see `shoal offsite enable --help`")
 
-/** Returns the cluster's lineage, which includes whatever a node on an earlier release has stored. */
+/** Returns the cluster's lineage, which includes the backups of an untraced attempt. */
 export const lineage = Effect.gen(function*() {
   const { last } = yield* read
   const recorded = Option.getOrElse(
     yield* (yield* Catalog).value(Lineage.kind, OffsiteRecord.name),
     () => Lineage.empty
   )
-  if (last === undefined || last.isTraced === true) return recorded
+  if (last === undefined || !Values.isUntraced(last)) return recorded
   const stored = backupsIn([last.lastStored?.name ?? "", last.lastGood?.name ?? ""])
   return Lineage.merge(recorded, { writers: {}, inheritedUntil: Math.max(last.startedAt, stored[0]?.at ?? 0) })
 })

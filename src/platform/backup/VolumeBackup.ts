@@ -23,7 +23,7 @@ interface Pace {
 const takeSnapshot = Effect.fnUntraced(function*(name: Manifest.FunctionName, record: VolumeRecord) {
   const owner = VolumePeers.ownerOf(yield* (yield* ClusterManager).view, record)
   if (owner === undefined) return yield* failed(`its node, ${record.node}, is not running`)
-  // 0.5.0 could not decode a new reason, and any other existing one would push out the user's manual snapshots.
+  // Any other reason would push out the user's manual snapshots.
   yield* (yield* Volumes.get).send(owner, { _tag: "Snapshot", name, reason: "hourly" })
   yield* (yield* Catalog).refresh
   const taken = (yield* VolumePeers.find(name))?.snapshots[0]

@@ -19,7 +19,7 @@ export const Move = Schema.Struct({
   at: Schema.Finite,
   /** The move that this one replaced. If two moves replaced the same move, they were concurrent. */
   over: Schema.optionalKey(Stamp),
-  /** The access token that made the move. Excluded from the digest because older releases drop this field. */
+  /** The access token that made the move. It is not part of the digest. */
   by: Schema.optionalKey(Token)
 })
 export type Move = typeof Move.Type
@@ -48,8 +48,7 @@ export const merge = (a: History, b: History, removed: Stamp | undefined): Histo
 }
 
 /** Returns the marker of a redeploy: a move that returns to an earlier version without being a rollback. It is stored in
- * the record's `aborted` list, which every release replicates. An older node would drop a new field of the move, and
- * nodes with equal digests would then disagree about the previous version. */
+ * the record's `aborted` list, which is part of the digest, so that nodes agree on the previous version. */
 export const redeployMarker = (stamp: Stamp): Stamp => marker({ ...stamp, master: `${stamp.master}\tredeploy` })
 
 export const isRedeploy = ({ stamp }: Move, markers: ReadonlyArray<Stamp>): boolean => {

@@ -11,7 +11,6 @@ import { LowerReign, Malformed, NotMaster } from "../../library/cluster/ClusterE
 import * as Reign from "../../library/cluster/election/Reign.ts"
 import * as Aliases from "./Aliases.ts"
 import { CatalogRecord, FunctionRecord } from "./CatalogState.ts"
-import { FeatureUnavailable } from "./FeatureGate.ts"
 import * as Kind from "./Kind.ts"
 import { Outcome, Snapshot } from "./Snapshot.ts"
 
@@ -60,9 +59,6 @@ export class NotFound extends Schema.TaggedError<NotFound>()("NotFound", {
   unavailable: Schema.Boolean
 }) {}
 
-/** The `NoCopy` detail for a change that can no longer be prepared. `LegacyCopy` matches this text. */
-export const staleChange = "the catalog change was already committed or aborted"
-
 /** A node could not store or supply a file or a change. The node's state is unchanged, and the request may succeed
  * on another node. */
 export class NoCopy extends Schema.TaggedError<NoCopy>()("NoCopy", {
@@ -106,7 +102,7 @@ export const Warm = Schema.Struct({ version: Schema.String, nodes: Schema.Array(
 export type Warm = typeof Warm.Type
 
 /** The master's epoch, as known to the caller. A request from an earlier epoch is rejected, because the caller has
- * since retried with another master. Older releases omit this field. */
+ * since retried with another master. */
 const epochField = { epoch: Schema.optionalKey(Schema.Finite) }
 
 export class CatalogRpc extends RpcGroup.make(
@@ -116,11 +112,11 @@ export class CatalogRpc extends RpcGroup.make(
       draft: Draft,
       alias: Manifest.Alias,
       holder: Schema.String,
-      /** The expected stamp of the alias's current move. Masters on 0.1.0 ignore it. */
+      /** The expected stamp of the alias's current move. */
       over: Schema.optionalKey(Aliases.Stamp),
-      /** Backdates the move to this sequence number. Masters older than 0.3.0 ignore this field. */
+      /** Backdates the move to this sequence number. */
       asOf: Schema.optionalKey(Schema.Int),
-      /** Set if the move is not a rollback. Releases older than 0.8.0 omit and ignore this field. */
+      /** Set if the move is not a rollback. */
       isDeploy: Schema.optionalKey(Schema.Boolean),
       by: Schema.optionalKey(Aliases.Token),
       ...epochField
@@ -133,33 +129,32 @@ export class CatalogRpc extends RpcGroup.make(
     payload: { name: Manifest.FunctionName, ...epochField },
     error: Schema.Union([NotMaster, NotDurable, NotFound])
   }),
-  /** Asks the master to erase the version with this prefix, and returns the full version. Requires feature level 1. */
+  /** Asks the master to erase the version with this prefix, and returns the full version. */
   Rpc.make("CatalogErase", {
     payload: { name: Manifest.FunctionName, prefix: Schema.String, ...epochField },
     success: Schema.String,
-    error: Schema.Union([NotMaster, NotDurable, NotFound, NotErased, Invalid, FeatureUnavailable])
+    error: Schema.Union([NotMaster, NotDurable, NotFound, NotErased, Invalid])
   }),
-  /** Asks the master to remove an alias. Requires feature level 7. */
+  /** Asks the master to remove an alias. */
   Rpc.make("CatalogRemoveAlias", {
     payload: { name: Manifest.FunctionName, alias: Manifest.Alias, ...epochField },
     error: Schema.Union([NotMaster, NotDurable, NotFound, NotErased, Invalid])
   }),
-  /** Asks the master to restore a function from a backup. `holder` names a node that has the function's bundles.
-   * Since 0.3.0. */
+  /** Asks the master to restore a function from a backup. `holder` names a node that has the function's bundles. */
   Rpc.make("CatalogRestore", {
     payload: { snapshot: Snapshot, overwrite: Schema.Boolean, holder: Schema.String, ...epochField },
     success: Outcome,
     error: Schema.Union([NotMaster, NotDurable, Invalid])
   }),
-  /** Asks the master to compare and swap a value. Since 0.2.0. */
+  /** Asks the master to compare and swap a value. */
   Rpc.make("CatalogPut", {
     payload: { ...Put.fields, ...epochField },
     success: CatalogRecord,
     error: Schema.Union([NotMaster, NotDurable, Changed])
   }),
-  /** Asks the master whether its latest write fell short. Since 0.4.0. */
+  /** Asks the master whether its latest write fell short. */
   Rpc.make("CatalogShortfall", { success: Schema.NullOr(Shortfall) }),
-  /** Returns the milliseconds since the node's transfers last made progress, or null. Added in 0.5.0. */
+  /** Returns the milliseconds since the node's transfers last made progress, or null. */
   Rpc.make("CatalogProgress", { success: Schema.NullOr(Schema.Finite) }),
   /** Stores a change and its bundle without making the change visible. Sent by the master. */
   Rpc.make("CatalogPrepare", {
@@ -187,7 +182,7 @@ export class CatalogRpc extends RpcGroup.make(
     payload: {
       buckets: Schema.Array(Schema.Finite),
       known: Schema.Record(Schema.String, Schema.String),
-      /** Whether to include values, which 0.1.0 does not support. */
+      /** Always true. Without it, 0.11.0 leaves out secrets, tokens and every other value. */
       values: Schema.optionalKey(Schema.Boolean)
     },
     success: RpcSchema.Stream(CatalogRecord, Schema.Never)
@@ -198,12 +193,12 @@ export class CatalogRpc extends RpcGroup.make(
     payload: { name: Schema.String },
     success: Schema.Struct({ record: Schema.optionalKey(FunctionRecord) })
   }),
-  /** Merges records and responds once the receiver's gateway has applied them. Since 0.2.0. */
+  /** Merges records and responds once the receiver's gateway has applied them. */
   Rpc.make("CatalogFollow", {
     payload: { records: Schema.Array(CatalogRecord).check(Schema.isMaxLength(maxPushed)) }
   }),
   /** Passes records on to the nodes in `to`, as `CatalogPush` if `reign` is set and as `CatalogFollow` otherwise.
-   * Returns the nodes that did not confirm. Since 0.6.0. */
+   * Returns the nodes that did not confirm. */
   Rpc.make("CatalogRelay", {
     payload: {
       reign: Schema.optionalKey(Reign.Wire),
@@ -222,7 +217,7 @@ export class CatalogRpc extends RpcGroup.make(
     error: NoCopy
   }),
   /** Returns the receiver's replication status. If `audit` is set, the receiver first checks that its files still
-   * exist. Since 0.3.0. */
+   * exist. */
   Rpc.make("CatalogSummary", {
     payload: { audit: Schema.Boolean },
     success: Schema.Struct({
@@ -234,13 +229,13 @@ export class CatalogRpc extends RpcGroup.make(
       problem: Schema.optionalKey(Schema.String)
     })
   }),
-  /** Returns the bundles in `digests` that the receiver has on disk, complete with their assets. Since 0.3.0. */
+  /** Returns the bundles in `digests` that the receiver has on disk, complete with their assets. */
   Rpc.make("CatalogInventory", {
     payload: { digests: Schema.Array(Manifest.Digest).check(Schema.isMaxLength(maxInventory)) },
     success: Schema.Array(Manifest.Digest)
   }),
   /** Asks the receiver to copy a bundle from `holder`, a node that is leaving or restoring a backup. If `digest` is
-   * omitted, the receiver copies the holder's catalog records instead. Since 0.3.0. */
+   * omitted, the receiver copies the holder's catalog records instead. */
   Rpc.make("CatalogAdopt", {
     payload: { holder: Schema.String, digest: Schema.optionalKey(Manifest.Digest) },
     error: NoCopy

@@ -80,7 +80,7 @@ export const isRedundant = (
 /** No manifest has this version. */
 const noVersion = "0".repeat(64)
 
-/** Removes an alias by pointing it to an erased version, which every release that can erase already understands. */
+/** Removes an alias by pointing it to an erased version. */
 export const removeAlias = (
   before: FunctionRecord,
   { alias, at, stamp }: { readonly alias: string; readonly at: number; readonly stamp: Stamp.Stamp }

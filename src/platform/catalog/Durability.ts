@@ -29,7 +29,7 @@ export const OnShortfall = Context.Reference<((shortfall: Shortfall) => void) | 
 )
 
 /** Wraps `masterCall` to notify `OnShortfall`. The responses to writes have fixed formats, so this asks the master in a
- * separate request. Masters before 0.4.0 do not support that request, but never acknowledge fewer copies. */
+ * separate request. */
 export const observe = (
   { peers, writer }: {
     readonly peers: CatalogPeers["Service"]

@@ -18,7 +18,7 @@ type Version = Pick<Manifest.Manifest, "bundle" | "name" | "options">
 
 const decode = Schema.decodeUnknownOption(Schema.fromJsonString(Publication.Publication))
 
-/** Lists a version's public files. The record is absent if the version was packed before 0.8.0. */
+/** Lists a version's public files. A stored version may lack the record. */
 const read = Effect.fnUntraced(function*(bundles: Bundles, { bundle, options = {} }: Version) {
   if ((options.static ?? options.runtime) === undefined) return { paths: [] }
   yield* bundles.ensure(bundle)

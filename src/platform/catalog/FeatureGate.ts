@@ -1,5 +1,6 @@
 /** Decides whether the cluster may use a feature level. Every node must support the level. In addition, a rollback to a
  * release that lacks the level must no longer be possible. PURE. */
+import * as Floor from "../../library/cluster/state/Floor.ts"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -25,7 +26,7 @@ export class FeatureUnavailable extends Schema.TaggedError<FeatureUnavailable>()
   }
 }
 
-/** The fields of the stored upgrade state that are common to all releases. */
+/** The fields of the stored upgrade state that the gate needs. */
 const Upgrade = Schema.Struct({
   upgrade: Schema.Struct({ final: Schema.Boolean, release: Schema.Struct({ from: Schema.String }) })
 })
@@ -51,7 +52,11 @@ const upgradeOf = (cluster: Input): typeof Upgrade.Type | undefined => {
 export const isOpen = (cluster: Input, needed: FeatureLevel.FeatureLevel): boolean => {
   if (FeatureLevel.lagging(cluster.view.members, needed).length > 0) return false
   const upgrade = upgradeOf(cluster)?.upgrade
-  return upgrade === undefined || upgrade.final || !FeatureLevel.predates(upgrade.release.from, needed)
+  if (upgrade === undefined || upgrade.final) return true
+
+  // A cluster cannot return to a release that is too old, whatever the stored upgrade says.
+  const { from } = upgrade.release
+  return Floor.isTooOld(from) || !FeatureLevel.predates(from, needed)
 }
 
 /** Fails if a user requests a feature that the cluster cannot use yet. The error message begins with `feature`, such as

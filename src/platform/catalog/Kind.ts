@@ -2,6 +2,7 @@
  *
  * Each value is stored and sent as JSON text with a stamp. A node that does not recognize a value's kind keeps the
  * most recently written value. Invariants: R4 (every `merge` must be associative, commutative and idempotent). */
+import { identity } from "effect/Function"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
@@ -55,6 +56,8 @@ export interface Kind<A> extends Known {
 export const make = <A, I>(options: {
   readonly name: string
   readonly schema: Schema.Codec<A, I>
+  /** Converts a value that an earlier release wrote. See `stored/Values.ts`. */
+  readonly upgrade?: (stored: A) => A
   /** Merges two different values. By default, the most recently written value wins. */
   readonly merge?: (a: A, b: A) => A
   readonly isOver?: (value: A) => boolean
@@ -65,14 +68,15 @@ export const make = <A, I>(options: {
   readonly toGateway?: (value: A) => unknown
   readonly bundlesOf?: (value: A) => ReadonlyArray<string>
 }): Kind<A> => {
-  const { bundlesOf, canaries, isOver, merge, name, schema, splitOf, toGateway } = options
+  const { bundlesOf, canaries, isOver, merge, name, schema, splitOf, toGateway, upgrade = identity } = options
   const json = Schema.fromJsonString(schema)
   const decodeJson = Schema.decodeResult(json)
   const encodeJson = Schema.encodeResult(json)
   // Control loops read the same value several times a second.
   let last: { readonly text: string; readonly value: Option.Option<A> } | undefined
   const decode = (text: string): Option.Option<A> =>
-    (last?.text === text ? last : last = { text, value: Result.getSuccess(decodeJson(text)) }).value
+    (last?.text === text ? last : last = { text, value: Result.getSuccess(Result.map(decodeJson(text), upgrade)) })
+      .value
   const encode = (value: A): string => Result.getOrThrow(encodeJson(value))
   return {
     name,
@@ -83,6 +87,8 @@ export const make = <A, I>(options: {
       const other = decode(b)
       if (merge === undefined || Option.isNone(one) || Option.isNone(other)) return undefined
       const merged = merge(one.value, other.value)
+      // Two texts can convert to equal values, and every node must then keep the same one.
+      if (upgrade !== identity && encode(one.value) === encode(other.value)) return undefined
       return merged === one.value ? a : merged === other.value ? b : encode(merged)
     },
     isOver: (text) => isOver !== undefined && Option.exists(decode(text), isOver),

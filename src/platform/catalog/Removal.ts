@@ -1,6 +1,6 @@
 /** Ensures that removing a function deletes only the deploys that the master knew about at the time. PURE.
  *
- * Every release discards writes whose stamps are not higher than the removal's stamp. To protect concurrent deploys, a
+ * A merge discards writes whose stamps are not higher than the removal's stamp. To protect concurrent deploys, a
  * removal carries a version vector of the known deploys. A deploy is concurrent with the removal if it has a lower
  * stamp but is missing from the vector.
  *

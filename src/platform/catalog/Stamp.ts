@@ -1,10 +1,7 @@
 /** Stamps are the logical timestamps that order catalog writes. PURE.
  *
- * From feature level 1, stamps are "timed": `sequence` comes from a `HybridClock`. Earlier
- * releases use a plain counter and compare epochs first. Their stamps are ordered before all timed stamps.
- *
- * Both kinds of stamp have the same format, so older nodes store and forward timed stamps intact. `EpochOrder`
- * makes old and new nodes agree on the order. */
+ * A new stamp is "timed": `sequence` comes from a `HybridClock`. Stored records may also have stamps with a plain
+ * counter. Those are ordered by epoch first, and before all timed stamps. */
 import * as Schema from "effect/Schema"
 import * as Reign from "../../library/cluster/election/Reign.ts"
 import { origin, tick, tickOf } from "../../library/cluster/state/HybridClock.ts"
@@ -44,8 +41,7 @@ export const isSameTick = (a: Stamp, b: Stamp): boolean => tickOf(a.sequence) ==
 
 const compareMasters = (a: Stamp, b: Stamp): number => a.master < b.master ? -1 : a.master > b.master ? 1 : 0
 
-/** The order that releases before 0.3.0 apply to all stamps. */
-export const compareByEpoch = (a: Stamp, b: Stamp): number =>
+const compareByEpoch = (a: Stamp, b: Stamp): number =>
   a.epoch - b.epoch || a.sequence - b.sequence || compareMasters(a, b)
 
 const compareByTime = (a: Stamp, b: Stamp): number =>
@@ -59,8 +55,8 @@ export const max = (a: Stamp | undefined, b: Stamp | undefined): Stamp | undefin
   return b === undefined || compare(a, b) >= 0 ? a : b
 }
 
-/** Whether two stamps identify the same write. The epoch of a timed stamp is ignored because `EpochOrder` may raise
- * it. */
+/** Whether two stamps identify the same write. The epoch of a timed stamp is ignored because 0.11.0 may have
+ * raised it. */
 export const isSameWrite = (a: Stamp, b: Stamp): boolean =>
   a.sequence === b.sequence && a.master === b.master && (a.epoch === b.epoch || isTimed(a))
 

@@ -22,7 +22,7 @@ export const tlsAddress: Parser<Endpoint> = (text, context) =>
     ? address(text, context)
     : Result.fail(`certificates are stored encrypted, so the node needs a cluster key; ${keyAdvice}`)
 
-/** Adds headers to --trust-proxy. It has no flag or file key, because 0.3.0 would refuse to start with either. */
+/** Adds headers to --trust-proxy. It has no flag or file key. */
 export const headersVariable = "SHOAL_TRUST_PROXY_HEADERS"
 
 export const proxyHeaders = ["x-forwarded-host", "x-forwarded-prefix"]

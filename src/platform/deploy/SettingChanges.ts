@@ -5,6 +5,7 @@ import * as Manifest from "../../contract/Manifest.ts"
 import * as Options from "../../contract/options/Options.ts"
 import * as WorkerdLink from "../../contract/protocol/WorkerdLink.ts"
 import * as Publication from "../../contract/Publication.ts"
+import * as Versions from "../stored/Versions.ts"
 
 type Tree = Readonly<Record<string, unknown>>
 type Settings = Pick<Manifest.Manifest, "limits" | "options">
@@ -13,19 +14,7 @@ export const defaultsOf = ({ options }: Settings): Manifest.Limits =>
   options?.runtime === "process" ? { ...Manifest.defaults, memoryMb: Manifest.processMemoryMb } : Manifest.defaults
 
 /** Returns the limits that differ from their defaults, in the form that a deploy would set them. */
-export const explicitLimits = (version: Settings): Tree => {
-  const { maxConcurrency, maxIdleMs, maxInstances, maxTimeoutMs, ...limits } = version.limits
-  const fixed: Tree = {
-    concurrency: maxConcurrency,
-    idleMs: maxIdleMs,
-    instances: maxInstances,
-    timeoutMs: maxTimeoutMs
-  }
-  const defaults: Tree = defaultsOf(version)
-  return Object.fromEntries(
-    Object.entries(limits).filter(([name, value]) => value !== defaults[name] || fixed[name] !== undefined)
-  )
-}
+export const explicitLimits = (version: Settings): Tree => Versions.toGiven(version.limits, defaultsOf(version))
 
 /** Returns the options that are settings, as opposed to secret references and properties of the code. */
 export const explicitOptions = ({ options = {} }: Settings): Tree =>

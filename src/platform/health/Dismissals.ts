@@ -1,6 +1,5 @@
 /** Stores the nodes that an operator has removed with `shoal leave` or `shoal forget`, so that they are not missed.
- *
- * Older nodes replicate this value without reading it, so it needs no feature level. */
+ */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"

@@ -1,6 +1,5 @@
 /** Stores the cluster's machines in the catalog. A removed machine stays listed, so that saved logins can drop it.
- *
- * Older nodes replicate these values without reading them, so they need no feature level. */
+ */
 import * as Digest from "effect/crypto/Digest"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"

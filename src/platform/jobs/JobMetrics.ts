@@ -36,7 +36,6 @@ const reasons = {
   QueueFull: "queue-full",
   DiskFull: "disk-full",
   TooLarge: "too-large",
-  FeatureUnavailable: "not-ready",
   Unavailable: "unavailable"
 }
 

@@ -37,7 +37,6 @@ export const layer: Layer.Layer<JobPermits> = Layer.effect(JobPermits)(Effect.ge
   }
 }))
 
-/** Requires feature level 1, like jobs themselves. */
 export class JobPermitRpc extends RpcGroup.make(
   /** Emits once when the permit is granted, and then stays open until the caller interrupts it. */
   Rpc.make("JobPermit", {

@@ -4,7 +4,7 @@ import * as Option from "effect/Option"
 import type { Manifest } from "../../contract/Manifest.ts"
 import * as OptionDefaults from "../../contract/options/OptionDefaults.ts"
 import type { Outcome } from "../../contract/protocol/JobLink.ts"
-import * as Volume from "../../contract/protocol/Volume.ts"
+import * as Versions from "../stored/Versions.ts"
 
 export const defaults = OptionDefaults.jobs
 
@@ -19,7 +19,7 @@ const jobShare = 0.75
 export type Settings = Pick<Manifest, "limits" | "options">
 
 export const concurrency = ({ limits, options }: Settings): number => {
-  const instances = options?.singleInstance === true || Volume.isExclusive({ limits, ...options && { options } })
+  const instances = options?.singleInstance === true || Versions.isExclusive({ limits, options })
     ? 1
     : limits.instances
   const share = Math.max(1, Math.floor(limits.concurrency * instances * jobShare))

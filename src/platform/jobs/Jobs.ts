@@ -38,7 +38,6 @@ const toRefusal = ({ message, reason }: JobStoreError): JobLink.Refusal => ({
     QueueFull: "no-capacity",
     DiskFull: "no-capacity",
     TooLarge: "body-too-large",
-    FeatureUnavailable: "unavailable",
     Unavailable: "unavailable"
   } as const)[reason],
   message,

@@ -1,4 +1,4 @@
-/** The catalog's record of a queue that was cleared when its function was removed. Requires feature level 8. PURE.
+/** The catalog's record of a queue that was cleared when its function was removed. PURE.
  *
  * Gateways mix `clearedAt` into the ID of a job that has an idempotency key, so earlier keys no longer match. The record
  * is evicted with the oldest removals, after which each key may run once more. */

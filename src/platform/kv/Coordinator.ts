@@ -134,7 +134,7 @@ const trackSlow = ({ slow }: Memory, responses: Responses, now: number): Readonl
   return new Set(slow.keys())
 }
 
-/** A node before 0.9.0 does not respond while it verifies its file, and neither does a store's only holder. */
+/** A store's only holder does not respond while it verifies its file. */
 const isExpected = (response: Result.Result<Report, KvError> | undefined): boolean =>
   response !== undefined && Result.match(response, {
     onSuccess: ({ condition, isLeaving }) => condition !== undefined && !isLeaving,

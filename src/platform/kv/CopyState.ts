@@ -9,7 +9,7 @@ export const History = Schema.Struct({
    * one incomplete copy at `TERM:SEQUENCE:COPY`. */
   marks: Schema.Array(Schema.String),
   /** The marks of each copy's last terms, latest first. They outlast `marks`, so that a copy is still recognized after any
-   * number of terms without it. Since 0.10.0. */
+   * number of terms without it. */
   lastSeen: Schema.optional(Schema.Array(Schema.Struct({ copy: Schema.String, mark: Schema.String })))
 })
 export type History = typeof History.Type

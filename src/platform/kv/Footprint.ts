@@ -11,7 +11,7 @@ const bytesPerMs = 8 * MiB / 1000
 
 const empty: Sizes = { bytes: 0 }
 
-/** The totals already count a large value that has not arrived, but a node before 0.10.0 reports nothing better. */
+/** The totals already count a large value that has not arrived, so they serve only until the file has been measured. */
 const sizeOf = ({ bytes, fileBytes = bytes }: Sizes): number => fileBytes
 
 /** The least that a fill has to send. */

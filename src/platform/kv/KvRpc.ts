@@ -1,4 +1,4 @@
-/** The RPCs of the key-value store, since feature level 6. `term` is a layout's ID. */
+/** The RPCs of the key-value store. `term` is a layout's ID. */
 import type * as Effect from "effect/Effect"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
@@ -20,7 +20,7 @@ const reading = { payload: { hops: Schema.Finite, pass, reads: Schema.Array(S.Re
 export class KvRpc extends RpcGroup.make(
   // Any node calls these eight. A node that cannot serve one passes it on, once.
   Rpc.make("KvRead", reading),
-  /** Needs a lease. Since 0.10.0: an older holder would have ignored a flag in `KvRead`. */
+  /** Needs a lease. */
   Rpc.make("KvReadConsistently", reading),
   Rpc.make("KvWrite", {
     payload: validatedOnce({ term, hops: Schema.Finite, submission: S.Submission }),
@@ -28,7 +28,7 @@ export class KvRpc extends RpcGroup.make(
     error
   }),
   /** Subscribes a session to `reads`, reads them on the primary, and lists its other paths that have changed. Without any
-   * to list, it waits for up to `waitMs`. The response has another `session` if this one is unknown. Since level 9. */
+   * to list, it waits for up to `waitMs`. The response has another `session` if this one is unknown. */
   Rpc.make("KvWatch", {
     payload: {
       term,
@@ -71,14 +71,14 @@ export class KvRpc extends RpcGroup.make(
   }),
   /** Renews the caller's read lease, unless the receiver has promised a later term. */
   Rpc.make("KvPing", {
-    /** The response omits a layout that the caller `knows`. Since 0.10.0. */
+    /** The response omits a layout that the caller `knows`. */
     payload: { copy: Schema.String, knows: Schema.optional(term) },
     success: Schema.Struct({
       copy: Schema.optional(Schema.String),
       promised: Schema.Finite,
       known: Schema.optional(Layout),
       wallTime: Schema.Finite,
-      /** How long its disk has been working on one command. Since 0.9.0, as are the next fields. */
+      /** How long its disk has been working on one command. */
       stalledMs: Schema.optional(Schema.Finite),
       hasChangeLog: Schema.optional(Schema.Boolean),
       /** Whether its copy is active, complete and verified. */
@@ -104,7 +104,7 @@ export class KvRpc extends RpcGroup.make(
       sequence: Schema.Finite,
       history: Schema.optional(History),
       now: Schema.Finite,
-      /** How long the primary waits before it copies the whole store. Since 0.10.0. */
+      /** How long the primary waits before it copies the whole store. */
       fillDelayMs: Schema.optional(Schema.Finite)
     },
     error

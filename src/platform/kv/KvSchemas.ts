@@ -132,7 +132,6 @@ const Single = Schema.Union([
 ])
 export type Single = typeof Single.Type
 
-/** Since feature level 9. */
 const Commit = Schema.TaggedStruct("Commit", {
   namespace: Schema.String,
   checks: Schema.Array(Schema.Struct({ key: Schema.String, version: Schema.NullOr(Schema.String) })),
@@ -170,7 +169,7 @@ export const Submission = Schema.Struct({
   pass: Schema.String,
   number: Schema.Finite,
   attempt: Schema.Finite,
-  /** The submission that must take effect first. Since feature level 7. */
+  /** The submission that must take effect first. */
   after: Schema.optional(Schema.Struct({ session: Schema.String, number: Schema.Finite })),
   writes: Schema.Array(Write)
 })
@@ -181,7 +180,7 @@ export const Latency = Schema.Struct({ node: Schema.String, ms: Schema.Finite, h
 export type Latency = typeof Latency.Type
 
 /** `verifying`: the node is opening its file. `stalled`: its disk is not keeping up, so its report may be out of date.
- * Both also set `failure`, for masters before 0.9.0. `resting`: its disk has timed out, and has not passed a probe yet. */
+ * Both also set `failure`. `resting`: its disk has timed out, and has not passed a probe yet. */
 const Condition = Schema.Literals(["verifying", "stalled", "resting"])
 
 /** A node's account of itself, from which the master chooses the holders. */
@@ -191,7 +190,7 @@ export const Report = Schema.Struct({
   known: Schema.optional(Layout),
   bytes: Schema.Finite,
   maxBytes: Schema.Finite,
-  /** The space that its copy takes on disk. Since 0.10.0. */
+  /** The space that its copy takes on disk. */
   fileBytes: Schema.optional(Schema.Finite),
   /** How many more bytes fit on its disk. */
   room: Schema.Finite,
@@ -199,7 +198,7 @@ export const Report = Schema.Struct({
   /** Why it cannot use its disk. */
   failure: Schema.optional(Schema.String),
   isLeaving: Schema.Boolean,
-  /** Whether it is leaving without having been removed, as in a restart. Since 0.10.0. */
+  /** Whether it is leaving without having been removed, as in a restart. */
   mayReturn: Schema.optional(Schema.Boolean),
   /** Whether it is the primary, and has stopped after a failed batch. */
   isStalled: Schema.Boolean,
@@ -213,7 +212,7 @@ export const Report = Schema.Struct({
   /** From 0 to 1, while it serves a file that it has not finished verifying. */
   verification: Schema.optional(Schema.Finite),
   // Only the primary has these.
-  /** Whether writes wait for its verification, or for a fill. Since 0.10.0. */
+  /** Whether writes wait for its verification, or for a fill. */
   isPaused: Schema.optional(Schema.Boolean),
   latencies: Schema.optional(Schema.Array(Latency)),
   fills: Schema.optional(Schema.Array(Schema.Struct({ node: Schema.String, progress: Schema.Finite })))
@@ -237,7 +236,7 @@ export const Status = Schema.Struct({
   layout: Schema.optional(Layout),
   /** Why the store cannot accept writes, and what to do. */
   obstacle: Schema.optional(Schema.String),
-  /** Why writes are waiting. Unlike an obstacle, this passes by itself. Since 0.10.0, as are the next two fields. */
+  /** Why writes are waiting. Unlike an obstacle, this passes by itself. */
   pause: Schema.optional(Schema.String),
   /** How many complete copies the store should have: three, or one for each node that runs or has a seat. */
   promised: Schema.optional(Schema.Finite),

@@ -20,7 +20,7 @@ export const Layout = Schema.Struct({
   absent: Schema.Array(Seat),
   /** Copies with writes that the holders lack. A term that has any only merges them, and serves no calls. */
   diverged: Schema.Array(Seat),
-  /** The copy that wins a tie. With one, two sides never both write; see `Quorum`. Since feature level 7. */
+  /** The copy that wins a tie. With one, two sides never both write; see `Quorum`. */
   tiebreaker: Schema.optional(Schema.String)
 })
 export type Layout = typeof Layout.Type

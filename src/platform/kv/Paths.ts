@@ -3,7 +3,7 @@
 /** The store's own namespaces, which no function can bind. */
 export const conflicts = "!conflicts"
 export const receipts = "!receipts"
-/** Each key is a namespace, with its size limit in bytes as its metadata. Since feature level 7. */
+/** Each key is a namespace, with its size limit in bytes as its metadata. */
 export const limits = "!limits"
 
 /** The key of a discarded value in `conflicts` is this tuple's JSON. */

@@ -54,17 +54,14 @@ class Budget {
       ...node,
       instances: node.instances + (this.#added.get(node.id) ?? 0),
       freeMb: node.freeMb - usedMb,
-      spareMb: spareMbOf(node) - usedMb
+      spareMb: node.spareMb - usedMb
     }
   }
 }
 
-const spareMbOf = ({ freeMb, spareMb, totalMb }: Placement.Node): number =>
-  spareMb ?? freeMb - totalMb * relocationHeadroom
-
 const hasRoom = (node: Node, { history, isExpired }: Warm.Version, keptMb = 0): boolean =>
   !node.isFull && node.instances < node.maxInstances &&
-  history.sizeMb <= (isExpired ? spareMbOf(node) : node.freeMb - keptMb)
+  history.sizeMb <= (isExpired ? node.spareMb : node.freeMb - keptMb)
 
 const cheapest = (nodes: ReadonlyArray<Node>): Node | undefined =>
   nodes.map((node) => ({ node, cost: Placement.cost(node) * penalties[node.standing] }))
@@ -81,7 +78,7 @@ const totalMb = (warm: ReadonlyArray<Warm.Version>): number =>
 /** Whether a sample of the cluster has the room for some functions, and enough nodes to share the work of starting them. */
 export const isEnough = (nodes: ReadonlyArray<Placement.Node>, warm: ReadonlyArray<Warm.Version>): boolean => {
   const open = nodes.filter(({ isFull }) => !isFull)
-  const roomMb = open.reduce((sum, node) => sum + Math.max(0, spareMbOf(node)), 0)
+  const roomMb = open.reduce((sum, node) => sum + Math.max(0, node.spareMb), 0)
   return 4 * open.length >= warm.length && roomMb >= totalMb(warm)
 }
 
@@ -92,7 +89,7 @@ export const handOver = ({ nodes, self, tried, warm }: Request): ReadonlyArray<W
   // A successor on the same machine inherits this node's memory.
   const others = nodes.filter(({ id }) => id !== self).map((node) => {
     const freedMb = machineOf(node.id) === machineOf(self) ? totalMb(warm) : 0
-    return { ...node, freeMb: node.freeMb + freedMb, spareMb: spareMbOf(node) + freedMb }
+    return { ...node, freeMb: node.freeMb + freedMb, spareMb: node.spareMb + freedMb }
   })
   return byPriority(warm).flatMap((each): ReadonlyArray<Warm.Move> => {
     if (each.mobility === "pinned") return []
@@ -214,13 +211,13 @@ export const donate = ({ donor, joinedMs, receiver, warm }: Donation): ReadonlyA
     const sizeMb = instances * each.history.sizeMb
     const isWorthwhile = isCopy
       ? each.instances === 0 && dropsCopies(from, to)
-      : !to.isFull && sizeMb <= spareMbOf(to) &&
+      : !to.isFull && sizeMb <= to.spareMb &&
         narrowsGap({ ...from, instances: from.instances - instances + 1 }, to, sizeMb)
     if (!isWorthwhile) continue
     moves.push({ warm: each, to: receiver.id, instances, reason: "balance" })
     from = { ...from, instances: from.instances - instances, freeMb: from.freeMb + sizeMb }
     if (isCopy) continue
-    to = { ...to, instances: to.instances + instances, freeMb: to.freeMb - sizeMb, spareMb: spareMbOf(to) - sizeMb }
+    to = { ...to, instances: to.instances + instances, freeMb: to.freeMb - sizeMb, spareMb: to.spareMb - sizeMb }
   }
   return byPriority(moves.map((move) => move.warm)).flatMap((each) => moves.filter((move) => move.warm === each))
 }

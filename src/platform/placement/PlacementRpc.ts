@@ -1,4 +1,4 @@
-/** The RPCs for reading a peer's load and starting instances on it. They require feature level 1. */
+/** The RPCs for reading a peer's load and starting instances on it. */
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Queue from "effect/Queue"
@@ -24,7 +24,7 @@ const NodeLoad = Schema.Struct({
   cpuShortage: Schema.optionalKey(Schema.Finite),
   freeMb: Schema.Finite,
   platform: Schema.optionalKey(Schema.String),
-  spareMb: Schema.optionalKey(Schema.Finite),
+  spareMb: Schema.Finite,
   totalMb: Schema.Finite,
   instances: Schema.Int,
   maxInstances: Schema.Int,
@@ -96,15 +96,14 @@ export class PlacementRpc extends RpcGroup.make(
   }),
   /** Sets how many instances of each function the node must keep running, replacing its previous reservations. */
   Rpc.make("PlacementReserve", { payload: { reserved: Reserved } }),
-  /** Asks the node to move a few of its functions to `receiver`, and returns how many it has tried to move. Requires
-   * feature level 5. */
+  /** Asks the node to move a few of its functions to `receiver`, and returns how many it has tried to move. */
   Rpc.make("PlacementDonate", { payload: { receiver: Schema.String, joinedMs: Schema.Finite }, success: Schema.Int }),
-  /** Whether the node has extracted a bundle that has many files. Requires feature level 2. */
+  /** Whether the node has extracted a bundle that has many files. */
   Rpc.make("PlacementHasFiles", { payload: { bundle: Schema.String }, success: Schema.Boolean }),
-  /** Reports a function's tasks on the node. Requires feature level 2, as does `PlacementRestart`. */
+  /** Reports a function's tasks on the node. */
   Rpc.make("PlacementTasks", { payload: { name: Schema.String }, success: TaskStatus.Status }),
   Rpc.make("PlacementRestart", { payload: { name: Schema.String }, success: TaskStatus.Restarted }),
-  /** Runs a command until it exits or the stream is interrupted. Requires feature level 3, as does `PlacementInput`. */
+  /** Runs a command until it exits or the stream is interrupted. */
   Rpc.make("PlacementRun", {
     payload: {
       manifest: Manifest.Manifest,

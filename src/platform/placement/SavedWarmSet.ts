@@ -6,6 +6,7 @@ import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Warm from "../../contract/protocol/Warm.ts"
 import * as Store from "../../library/cluster/Store.ts"
+import * as StoredDirectory from "../stored/Directory.ts"
 
 export const path = "warm-set"
 
@@ -83,7 +84,7 @@ export const load = (store: Store.Store["Service"]): Effect.Effect<ReadonlyArray
     return file.versions.map((saved) => {
       // A busy function was probably called right up to a crash.
       const idleMs = saved.priority >= Warm.busyPriority ? Math.max(0, elapsedMs - file.lagMs) : elapsedMs
-      // 0.7.0 did not record dormancy, but kept only dormant handlers past their idle timeout.
-      return { ...saved, instances: 0, history: Warm.age({ isDormant: saved.isExpired, ...saved.history }, idleMs) }
+      const history = { ...saved.history, isDormant: StoredDirectory.wasDormant(saved) }
+      return { ...saved, instances: 0, history: Warm.age(history, idleMs) }
     })
   }).pipe(Effect.catch(({ message }) => discard(store, message)))

@@ -270,7 +270,7 @@ export const ofRollback = (record: ProjectRecord, live: Description.Description,
 const maxListed = 20
 
 /** Fails if there is a loss, and otherwise returns warnings about the guesses. The fields of the first loss are also at the
- * top, where a CLI of 0.10.0 expects them. */
+ * top, for clients that handle only one. */
 export const refuse = (found: ReadonlyArray<Loss>): Effect.Effect<ReadonlyArray<string>, AdminError.AdminError> => {
   const losses = found.filter(({ isGuess }) => isGuess !== true)
   const listed = losses.slice(0, maxListed).map(({ message: _, to, ...fields }) => ({ ...fields, ...to && { to } }))

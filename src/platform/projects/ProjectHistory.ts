@@ -15,7 +15,7 @@ type Record = ProjectRecord.ProjectRecord
 const maxChangedEnv = 64
 
 /** Describes the current revision. It has only the domains that deploys declared, so that a rollback leaves the others
- * alone. 0.9.0 stored no description, so the live versions stand in for it. */
+ * alone. If the record has no description, the live versions stand in for it. */
 export const head = Effect.fnUntraced(function*(record: Record) {
   return record.head === undefined
     ? Description.filterDomains(yield* Projects.observe(record.owner), () => false)

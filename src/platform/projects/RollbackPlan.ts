@@ -185,7 +185,7 @@ export const make = Effect.fnUntraced(
     }
 
     const { restricted, stays } = restrict({ before, whole }, target.scope, except)
-    // 0.9.0 recorded no variables.
+    // Without a description, the revision's variables are unknown.
     const since = keepEnv || record.head === undefined ? undefined : recorded
     const { after, obstacles: overfull } = yield* keepVariables(restricted, {
       known: record.changedEnv ?? [],

@@ -5,6 +5,7 @@ import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Changes from "../catalog/Changes.ts"
 import * as TransactionDeploy from "../deploy/TransactionDeploy.ts"
+import * as Values from "../stored/Values.ts"
 import * as Description from "./Description.ts"
 import * as KeptVariables from "./KeptVariables.ts"
 import * as ProjectGuard from "./ProjectGuard.ts"
@@ -62,9 +63,9 @@ const warnOfHistory = (record: Record, { changes, target: { revision, scope } }:
       ? ["the latest deploy was interrupted, and changed nothing. Roll back again to undo the one before"]
       : []
   }
-  const hasGaps = record.head === undefined || ProjectRecord.stepsAfter(record, revision).some(({ cause }) => !cause)
+  const hasGaps = record.head === undefined || ProjectRecord.stepsAfter(record, revision).some(Values.isBareStep)
   return hasGaps
-    ? [`Shoal 0.9.0 recorded revision ${revision}, so later changes to single functions may stay live`]
+    ? [`an earlier release of Shoal recorded revision ${revision}, so later changes to single functions may stay live`]
     : []
 }
 

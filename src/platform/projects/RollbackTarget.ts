@@ -1,6 +1,7 @@
 /** Chooses the revision that a rollback returns to, and the part of the project that it may change. */
 import * as Effect from "effect/Effect"
 import * as AdminError from "../api/AdminError.ts"
+import * as Values from "../stored/Values.ts"
 import * as Description from "./Description.ts"
 import * as KeptVariables from "./KeptVariables.ts"
 import * as ProjectHistory from "./ProjectHistory.ts"
@@ -15,7 +16,7 @@ export interface Scope {
   readonly pages: ReadonlyArray<number>
   readonly functions: ReadonlySet<string>
   readonly domains: ReadonlySet<string>
-  /** The deploy's result, unless it was interrupted or 0.9.0 recorded it. */
+  /** The deploy's result, unless it was interrupted or its step is bare. */
   readonly result: Description.Description | undefined
 }
 
@@ -32,7 +33,9 @@ const reject = ({ owner }: Record, problem: string): AdminError.AdminError =>
 const scopeOf = Effect.fnUntraced(function*(record: Record, pages: ReadonlyArray<number>) {
   const log = yield* ProjectPages.read(record, pages)
   const step = ProjectRecord.origins(record).find((each) => pages.length > 0 && each.pages[0] === pages[0])
-  const result = step?.cause === undefined ? undefined : yield* ProjectHistory.resultOf(record, step)
+  const result = step === undefined || Values.isBareStep(step)
+    ? undefined
+    : yield* ProjectHistory.resultOf(record, step)
 
   const before = Description.undo(Description.empty, log)
   const isChanged = (name: string): boolean =>
@@ -46,8 +49,7 @@ const undoLatestDeploy = Effect.fnUntraced(function*(record: Record) {
   for (const step of ProjectRecord.lineage(record).toReversed()) {
     if (step.cause === "manual") continue
     const scope = yield* scopeOf(record, step.pages)
-    // 0.10.0 recorded a change of `shoal env` as a deploy, if the next deploy changed nothing else.
-    if (step.pages.length > 0 && scope.functions.size + scope.domains.size === 0) continue
+    if (Values.isIdleStep(step, scope.functions.size + scope.domains.size)) continue
 
     const revision = ProjectRecord.parentOf(record, step)
     const wasFirst = revision === 0 || ProjectRecord.isRemoval(record, revision)

@@ -35,8 +35,7 @@ export class SecretError extends Schema.TaggedError<SecretError>()("SecretError"
 }) {}
 
 export interface SecretStore {
-  /** With `gradual`, each instance keeps the old value until its successor is ready. The caller must check that the
-   * cluster is at feature level 5. */
+  /** With `gradual`, each instance keeps the old value until its successor is ready. */
   readonly set: (
     name: string,
     value: Redacted.Redacted<string>,

@@ -1,6 +1,7 @@
 /** Applies operator commands to the upgrade record. Invariants: D2 (a decision is recorded before it takes effect). A
  * failed release is only attempted again through `retry`. PURE. */
 import * as Result from "effect/Result"
+import * as Floor from "../../library/cluster/state/Floor.ts"
 import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
 import * as Release from "./Release.ts"
@@ -282,8 +283,17 @@ export const applyCommand = (
   command: Command,
   now: CommandContext
 ): CommandResult =>
-  Result.map(applyAction(record, command, now), (after) => {
+  Result.flatMap(applyAction(record, command, now), (after) => {
     const { upgrade } = after
+    if (upgrade === undefined) return Result.succeed(after)
+
+    const target = Upgrade.targetVersion(upgrade) ?? upgrade.program.version
+    if (Floor.isTooOld(target)) {
+      return reject(
+        "decided",
+        `Shoal ${target} cannot run this cluster; the oldest release that can is ${Floor.release}`
+      )
+    }
     const { accept: accepted = [] } = command
-    return upgrade === undefined || accepted.length === 0 ? after : { ...after, upgrade: { ...upgrade, accepted } }
+    return Result.succeed(accepted.length === 0 ? after : { ...after, upgrade: { ...upgrade, accepted } })
   })

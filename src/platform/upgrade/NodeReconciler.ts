@@ -114,8 +114,6 @@ const makeLauncher = Effect.fnUntraced(function*(store: UpgradeStore) {
     const { id, name, replaces } = launch
     const isKnown = (yield* infrastructure.list).some((one) => one.id === id)
     if (!isKnown) {
-      const veto = (yield* store.veto)(release.version)
-      if (veto !== undefined) return yield* recordFailure(store, id, veto)
       const installed = yield* fetch(release)
       yield* infrastructure.launch({ id, name, replaces, installed })
       if (name === own.name) {

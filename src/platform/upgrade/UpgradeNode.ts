@@ -13,7 +13,6 @@ import type { Infrastructure } from "./Infrastructure.ts"
 import { LocalNode } from "./LocalNode.ts"
 import * as NodeReconciler from "./NodeReconciler.ts"
 import { ReleaseSource } from "./ReleaseSource.ts"
-import * as Upgrade from "./Upgrade.ts"
 import type { Examiner } from "./UpgradeGate.ts"
 import type * as UpgradeRecord from "./UpgradeRecord.ts"
 import { UpgradeRefused, Upgrades } from "./Upgrades.ts"
@@ -23,18 +22,6 @@ export interface Settings extends Coordinator.Settings {
   /** The release policy, formatted for display. */
   readonly policy: string
 }
-
-/** Rejects a command that would move the cluster to a release that this node must not run. Each node checks again
- * before it is replaced. */
-const checkTarget =
-  (veto: (version: string) => string | undefined, { _tag }: Commands.Command) =>
-  (record: UpgradeRecord.UpgradeRecord): Result.Result<UpgradeRecord.UpgradeRecord, Commands.Rejection> => {
-    const { upgrade } = record
-    const detail = upgrade !== undefined && ["apply", "retry", "abort"].includes(_tag)
-      ? veto(Upgrade.targetVersion(upgrade) ?? upgrade.program.version)
-      : undefined
-    return detail === undefined ? Result.succeed(record) : Result.fail({ reason: "decided", detail })
-  }
 
 const make = Effect.fnUntraced(function*(settings: Settings) {
   const cluster = yield* ClusterManager
@@ -81,10 +68,8 @@ const make = Effect.fnUntraced(function*(settings: Settings) {
         master: (yield* cluster.view).reign?.id,
         size: nodes.length
       }
-      const veto = yield* store.veto
       const after = yield* store.update((record) =>
         Commands.applyCommand(found === undefined ? record : { ...record, found }, command, now).pipe(
-          Result.flatMap(checkTarget(veto, command)),
           Result.mapError((refused) => new UpgradeRefused(refused))
         )
       ).pipe(

@@ -4,6 +4,7 @@ import * as Manifest from "../../contract/Manifest.ts"
 import type * as Link from "../../contract/protocol/Link.ts"
 import * as Kind from "../catalog/Kind.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
+import * as Values from "../stored/Values.ts"
 import { Release } from "./Release.ts"
 import * as Upgrade from "./Upgrade.ts"
 
@@ -73,7 +74,13 @@ const canariesOf = ({ upgrade }: UpgradeRecord): Link.Canaries | undefined => {
   }
 }
 
-const base = Kind.make({ name: "platform", schema: UpgradeRecord, merge, canaries: { name, of: canariesOf } })
+const base = Kind.make({
+  name: "platform",
+  schema: UpgradeRecord,
+  upgrade: Values.closeUpgrade,
+  merge,
+  canaries: { name, of: canariesOf }
+})
 
 /** Drops the oldest history entries until the value fits the catalog's size limit. */
 const encode = (value: UpgradeRecord): string => {

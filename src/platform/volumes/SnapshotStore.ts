@@ -39,7 +39,7 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: D
       (failures) => failures.flat()
     )
 
-  /** `Keep` pins a snapshot's blobs for a limited time, so repeating it is a lease that every release honors. */
+  /** `Keep` pins a snapshot's blobs for a limited time, so repeating it works as a lease. */
   const renewLease = Effect.fnUntraced(function*(name: string, record: VolumeRecord, index: string) {
     const keepers = VolumePeers.keepersOf(VolumePeers.nodesOf(yield* view), name, record)
     const renewOn = (id: string) =>

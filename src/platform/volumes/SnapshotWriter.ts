@@ -29,7 +29,7 @@ export interface Written {
 export interface Options {
   /** The snapshot that the changes apply to. Its entries, and the changes, must be in the order of a walk. */
   readonly base?: Written | undefined
-  /** Whether the snapshot may use the format of feature level 4. */
+  /** Whether the snapshot may pack small files, and continue an entry on another page. */
   readonly isCompact: boolean
 }
 
@@ -182,9 +182,8 @@ export const write = Effect.fnUntraced(function*<E, E2, R>(
 /** Stores a snapshot that consists of entries of other snapshots. */
 export const combine = Effect.fnUntraced(function*<E>(
   { put, read }: Blobs,
-  entries: Stream.Stream<Snapshots.Entry, E>,
-  isCompact: boolean
+  entries: Stream.Stream<Snapshots.Entry, E>
 ) {
-  const { add, finish } = makePages(put, read, isCompact)
+  const { add, finish } = makePages(put, read, true)
   return yield* Effect.andThen(Stream.runForEach(entries, (entry) => add(entry)), finish)
 })

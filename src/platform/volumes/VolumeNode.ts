@@ -105,7 +105,7 @@ const tend = Effect.fnUntraced(function*(parts: Parts, name: Manifest.FunctionNa
 
 const tendAll = Effect.fnUntraced(function*(parts: Parts) {
   const records = yield* (yield* Catalog).values(kind)
-  yield* parts.disk.markInUse(records.some(([, { isRemoved }]) => isRemoved !== true))
+  if (records.some(([, { isRemoved }]) => isRemoved !== true)) yield* parts.disk.reserve
   for (
     const name of new Set([
       ...records.map(([name]) => name),

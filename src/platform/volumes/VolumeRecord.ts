@@ -17,7 +17,7 @@ export const Snapshot = Schema.Struct({
   at: Schema.Finite,
   bytes: Schema.Finite,
   reason: Reason,
-  /** Whether the files show one moment. Absent if that is unknown, as it is before 0.6.0. */
+  /** Whether the files show one moment. Absent if that is unknown. */
   isAtomic: Schema.optionalKey(Schema.Boolean),
   /** Set if the R2 buckets did not fit, so that they are those of an earlier snapshot, if any. */
   hasStaleBuckets: Schema.optionalKey(Schema.Literal(true)),

@@ -1,4 +1,4 @@
-/** The RPCs for volumes and their snapshots. They require feature level 3, or a later one where it says so. */
+/** The RPCs for volumes and their snapshots. */
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as RpcSchema from "effect/rpc/RpcSchema"
@@ -51,18 +51,18 @@ export const Command = Schema.Union([
     paths,
     index: Manifest.Digest,
     holder: Schema.String,
-    /** Level 4: leaves the copy unfinished, so that another `Install` can update it. */
+    /** Leaves the copy unfinished, so that another `Install` can update it. */
     isDraft: Schema.optionalKey(Schema.Boolean),
-    /** Level 4: the snapshot that the draft has. */
+    /** The snapshot that the draft has. */
     base: Schema.optionalKey(Manifest.Digest)
   }),
-  /** Level 4: deletes a draft. */
+  /** Deletes a draft. */
   Schema.TaggedStruct("Discard", { name, id }),
-  /** Level 4: changes some of a volume's settings. */
+  /** Changes some of a volume's settings. */
   Schema.TaggedStruct("Configure", { name, settings: Settings }),
-  /** Level 4: stores a blob for a node whose disk is full. */
+  /** Stores a blob for a node whose disk is full. */
   Schema.TaggedStruct("Put", { bytes: Schema.Uint8Array }),
-  /** Level 4: returns the indexes of the snapshots that the receiver has completely, instead of warnings. */
+  /** Returns the indexes of the snapshots that the receiver has completely, instead of warnings. */
   Schema.TaggedStruct("Holds", { indexes: Schema.Array(Manifest.Digest) }),
   /** Stores snapshots. */
   Schema.TaggedStruct("Keep", { indexes: Schema.Array(Manifest.Digest), holder: Schema.String })
@@ -80,11 +80,11 @@ export class VolumeRpc extends RpcGroup.make(
     payload: { digest: Manifest.Digest },
     success: RpcSchema.Stream(Schema.Uint8Array, NoCopy)
   }),
-  /** Level 5: streams several blobs. See `BlobBatch`. */
+  /** Streams several blobs. See `BlobBatch`. */
   Rpc.make("VolumeBlobs", {
     payload: { digests: Schema.Array(Manifest.Digest).check(Schema.isMaxLength(maxBatchBlobs)) },
     success: RpcSchema.Stream(Schema.Uint8Array, Schema.Never)
   }),
-  /** Level 4: streams a volume's current files as a tar archive, without keeping a snapshot. */
+  /** Streams a volume's current files as a tar archive, without keeping a snapshot. */
   Rpc.make("VolumeExport", { payload: { name }, success: RpcSchema.Stream(Schema.Uint8Array, VolumeError) })
 ) {}

@@ -1,4 +1,4 @@
-/** The settings of a volume, and their defaults. Changing them requires feature level 4. PURE. */
+/** The settings of a volume, and their defaults. PURE. */
 import * as Schema from "effect/Schema"
 
 const between = (minimum: number, maximum: number, message: string) =>

@@ -93,8 +93,8 @@ export interface Disk {
     options?: { readonly isDraft?: boolean | undefined; readonly isUpdate?: boolean }
   ) => Effect.Effect<void, VolumeError>
   readonly remove: (copy: string) => Effect.Effect<void, VolumeError>
-  /** Says whether the cluster has any volume. A release that would run apps without theirs must then refuse to start. */
-  readonly markInUse: (isInUse: boolean) => Effect.Effect<void, VolumeError>
+  /** Sets some space aside, which is given up when the disk is full. */
+  readonly reserve: Effect.Effect<void, VolumeError>
 }
 
 export class Loader extends Context.Service<Loader, {

@@ -15,6 +15,7 @@ import * as Project from "../../platform/declaration/Project.ts"
 import * as SettingsFile from "../../platform/declaration/SettingsFile.ts"
 import type * as JobPolicy from "../../platform/jobs/JobPolicy.ts"
 import * as ScheduleCheck from "../../platform/jobs/schedule/ScheduleCheck.ts"
+import * as StoredVersions from "../../platform/stored/Versions.ts"
 import * as Build from "./bundle/Build.ts"
 import { type Realm, unsupported } from "./bundle/Realm.ts"
 import type { Options, Source } from "./Records.ts"
@@ -73,11 +74,8 @@ const runnable = (schedules: ReadonlyArray<Schedules.Schedule> = []): ReadonlyAr
   return schedules.filter(({ command }) => command === undefined)
 }
 
-const limitsOf = (limits: Manifest.PartialLimits | undefined): Manifest.Limits => ({
-  ...Manifest.defaults,
-  ...limits,
-  ...limits?.timeoutMs && { maxTimeoutMs: limits.timeoutMs }
-})
+const limitsOf = (limits: Manifest.PartialLimits = {}): Manifest.Limits =>
+  StoredVersions.toStored(limits, Manifest.defaults)
 
 const schedulesOf = ({ schedule = [], timezone }: FunctionJson.Decoded): ReadonlyArray<Schedules.Schedule> => {
   const decode = Schema.decodeUnknownSync(Schedules.Schedule, { onExcessProperty: "error" })

@@ -18,7 +18,6 @@ describe("packing a site", () => {
       1,
       []
     ])
-    assert.isUndefined(assets.newFeature)
   })
 
   it("reads UTF-8 and UTF-16 with a BOM, and names an unreadable file", () => {
@@ -72,11 +71,11 @@ describe("packing a site", () => {
     const settingsOf = (rules: string) => {
       const { assets, notices } = withRules(rules)
       const { extensions } = JSON.parse(String(Project.filesOf({ assets })[".shoal-site.json"]))
-      return [extensions, assets.hasExtensionRules, notices.join("\n") || undefined]
+      return [extensions, notices.join("\n") || undefined]
     }
-    assert.deepStrictEqual(settingsOf("/:slug /docs/ 302"), [undefined, undefined, undefined])
-    assert.deepStrictEqual(settingsOf("/posts/:slug.html /docs/ 302"), [true, true, undefined])
-    const [extensions, , notice] = settingsOf("/:slug.html /gone.html")
+    assert.deepStrictEqual(settingsOf("/:slug /docs/ 302"), [undefined, undefined])
+    assert.deepStrictEqual(settingsOf("/posts/:slug.html /docs/ 302"), [true, undefined])
+    const [extensions, notice] = settingsOf("/:slug.html /gone.html")
     assert.isUndefined(extensions)
     assert.match(notice, /^.*would make a redirect loop: \/example\.html -> \/gone\.html -> \/gone\.html$/)
   })
@@ -85,9 +84,5 @@ describe("packing a site", () => {
     for (const rules of ["/* /", "/docs /docs/ 301!", "/* /docs 302", "/a /a/"]) {
       assert.isEmpty(withRules(rules).notices, rules)
     }
-  })
-
-  it("needs feature level 2 for a site without an index.html", () => {
-    assert.match(pack({ "logo.svg": "" }).assets.newFeature ?? "", /without an index\.html/)
   })
 })

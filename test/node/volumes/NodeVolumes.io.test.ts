@@ -10,7 +10,7 @@ import * as Project from "../../bundler/Project.ts"
 
 const makeDisk = Effect.map(
   Project.of({}),
-  (root) => NodeVolumes.makeDisk(root, { name: "n1", dataDir: root, isolation: undefined })
+  (root) => NodeVolumes.makeDisk(root, { name: "n1", isolation: undefined })
 )
 
 it.live("seeds a database with its journal, and a directory that is named like a file", () =>

@@ -15,7 +15,7 @@ import * as SnapshotWriter from "../../../src/platform/volumes/SnapshotWriter.ts
 export const make = Effect.fnUntraced(function*(isCompact = true) {
   const folder = Fs.realpathSync(Fs.mkdtempSync(Path.join(tmpdir(), "shoal-disk-")))
   onTestFinished(() => Directory.remove(folder))
-  const disk = NodeVolumes.makeDisk(folder, { name: "n1", dataDir: folder, isolation: undefined })
+  const disk = NodeVolumes.makeDisk(folder, { name: "n1", isolation: undefined })
   const root = disk.location("live")
   Fs.mkdirSync(Path.join(root, "data"), { recursive: true })
   const stored = new Map<string, Uint8Array>()

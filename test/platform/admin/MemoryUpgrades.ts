@@ -11,9 +11,9 @@ const minutes = 60_000
 export const start = Date.UTC(2026, 0, 31, 12)
 
 export const found: Release.Release = {
-  version: "0.3.0",
+  version: "1.3.0",
   digest: `sha256:${"a".repeat(64)}`,
-  location: "releases/0.3.0.tgz"
+  location: "releases/1.3.0.tgz"
 }
 
 export const make = (): {
@@ -25,7 +25,7 @@ export const make = (): {
   let at = start
   const numbers = { former: { calls: 900, errors: 9 }, next: { calls: 30, errors: 0 } }
   const status = Effect.sync(() => ({
-    running: "0.2.0",
+    running: "1.2.0",
     source: "releases",
     policy: "minor",
     found: platform.found,
@@ -41,7 +41,7 @@ export const make = (): {
       at,
       numbers,
       canReturn: true,
-      running: "0.2.0",
+      running: "1.2.0",
       plan,
       master: "a",
       size: 3

@@ -23,6 +23,7 @@ const sealing = Layer.mock(Sealing)({
 const emptyNode = {
   spareCores: 1,
   freeMb: 500,
+  spareMb: 450,
   totalMb: 500,
   instances: 0,
   maxInstances: 9,
@@ -89,23 +90,6 @@ describe("a gradual rotation", () => {
       expect(stored()).not.toHaveProperty("immediateAt")
     }
     expect(set("KEY", { value: "new", gradual: "yes" }).status).toBe(400)
-  })
-
-  it("changes nothing while a node is below level 5", () => {
-    const { cluster, get, set, stored } = setUp()
-    const before = stored()
-    cluster.metas.set("c", { release: "0.6.0", eligible: true, level: 4 })
-    cluster.tellMembers()
-    cluster.world.runFor(10)
-    for (const { body } of [set("KEY", gradual), get("/KEY/rotation")]) {
-      expect(body).toMatchObject({
-        reason: "not-ready",
-        requires: "0.7.0",
-        message: expect.stringMatching(/upgrade c/)
-      })
-    }
-    expect(stored()).toEqual(before)
-    expect(set("KEY", { value: "new" }).status).toBe(200)
   })
 
   it("lists the outdated instances that use the secret, until none is left", () => {

@@ -13,25 +13,25 @@ describe(path, () => {
     const before = ask("b", "GET", path)
     assert.strictEqual(before.status, 200)
     assert.deepStrictEqual(before.body, {
-      running: "0.2.0",
+      running: "1.2.0",
       source: "releases",
       policy: "minor",
-      found: "0.3.0",
+      found: "1.3.0",
       problem: null,
       failed: [],
       release: null
     })
-    const { body } = ask("b", "POST", path, { action: "apply", version: "0.3.0" })
+    const { body } = ask("b", "POST", path, { action: "apply", version: "1.3.0" })
     const { release } = body as { readonly release: Record<string, unknown> }
     assert.deepInclude(release, {
-      from: "0.2.0",
-      to: "0.3.0",
+      from: "1.2.0",
+      to: "1.3.0",
       phase: "growing",
       share: 10,
       startedAt: "2026-01-31T12:01:00.000Z",
       deadline: "2026-01-31T13:01:00.000Z",
       verdict: null,
-      steps: [{ at: "2026-01-31T12:01:00.000Z", text: "upgrading from 0.2.0 to 0.3.0" }]
+      steps: [{ at: "2026-01-31T12:01:00.000Z", text: "upgrading from 1.2.0 to 1.3.0" }]
     })
     const aborted = ask("a", "POST", path, { action: "abort" }).body as { readonly release: unknown }
     assert.deepInclude(aborted.release, { phase: "returning", share: 0 })
@@ -46,7 +46,7 @@ describe(path, () => {
     assert.deepStrictEqual(refused({ action: "pause" }), [404, "no-release"])
     assert.deepStrictEqual(refused({ action: "apply", version: "9.0.0" }), [404, "no-release"])
     assert.deepStrictEqual(refused({ action: "undo" }), [400, "bad-request"])
-    assert.deepStrictEqual(refused({ action: "abort", version: "0.3.0" }), [400, "bad-request"])
+    assert.deepStrictEqual(refused({ action: "abort", version: "1.3.0" }), [400, "bad-request"])
     assert.deepStrictEqual(refused({ action: "apply" }), [200, undefined])
     assert.deepStrictEqual(refused({ action: "apply" }), [409, "release-running"])
     assert.deepStrictEqual(refused({ action: "resume" }), [409, "release-decided"])
@@ -68,13 +68,13 @@ describe(path, () => {
     Effect.gen(function*() {
       const { change, upgrades } = MemoryUpgrades.make()
       yield* upgrades.tell({ _tag: "apply" })
-      const launch = { id: "0".repeat(16), replaces: "b", name: "b.b", version: "0.3.0", at: MemoryUpgrades.start }
+      const launch = { id: "0".repeat(16), replaces: "b", name: "b.b", version: "1.3.0", at: MemoryUpgrades.start }
       change(() => ({ launches: [{ ...launch, state: "failed", detail: "no space" }] }))
       const { release } = AdminReleases.toStatus(yield* upgrades.status)
       assert.deepStrictEqual(release?.nodes, [{
         name: "b.b",
         replaces: "b",
-        version: "0.3.0",
+        version: "1.3.0",
         state: "failed",
         at: "2026-01-31T12:00:00.000Z",
         detail: "no space"

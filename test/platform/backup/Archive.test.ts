@@ -61,7 +61,7 @@ describe("Archive", () => {
   it.effect.each([
     { size: 2 ** 20, isLost: false, copies: 1, missing: [] },
     { size: 2 ** 20, isLost: true, copies: 0, missing: [sha("v0")] },
-    { size: 100, isLost: false, copies: 10, missing: [] }
+    { size: 100, isLost: false, copies: 1, missing: [] }
   ])(
     "stores $copies copies of a part of $size bytes that ten functions have",
     ({ copies, isLost, missing, size }) =>
@@ -87,9 +87,8 @@ describe("Archive", () => {
         const load = (wanted: string) =>
           wanted === digest && isLost ? Effect.succeedNone : Effect.succeedSome(wanted === digest ? large : bundle)
 
-        const sharesParts = yield* Archive.isWorthSharing({ functions, load })
         const events = yield* Stream.runCollect(
-          Archive.read(Archive.write({ createdAt: DateTime.makeUnsafe(0), functions, load, sharesParts }))
+          Archive.read(Archive.write({ createdAt: DateTime.makeUnsafe(0), functions, load }))
         )
         assert.lengthOf(events.filter((event) => event._tag === "Blob" && event.blob.kind === "files"), copies)
         assert.deepInclude(events.at(-1), { missing, ...copies === 1 && { shared: [digest] } })
@@ -130,7 +129,7 @@ describe("Archive", () => {
   it.effect("tells a newer format from a file that is not a backup", () =>
     Effect.gen(function*() {
       const bytes = Buffer.from(yield* write())
-      bytes.write(`"format":5`, bytes.indexOf(`"format":1`))
+      bytes.write(`"format":5`, bytes.indexOf(`"format":4`))
       assert.strictEqual(yield* reasonFor(bytes), "newer-format")
       for (const other of [new Uint8Array(0), code, Buffer.alloc(4096, "x"), bytes.subarray(1024)]) {
         assert.strictEqual(yield* reasonFor(other), "not-a-backup")

@@ -42,14 +42,6 @@ const backUp = Effect.fnUntraced(function*(failures: Record<string, number> | un
   return { events, inventory, summary: inventory.contents.summary }
 }, Effect.scoped)
 
-it.effect("uses a new format only if the store has data, or may have some", () =>
-  Effect.gen(function*() {
-    const headers = (yield* Effect.all([backUp({}), backUp({ one: 0 }), backUp(undefined)])).map(({ events }) =>
-      events[0]
-    )
-    expect(headers).toMatchObject([{ format: 1 }, { format: 3 }, { format: 3 }])
-  }))
-
 it.effect("starts an interrupted copy again, and names a namespace that keeps failing", () =>
   Effect.gen(function*() {
     const { events, inventory } = yield* backUp({ broken: 9, flaky: 2 })

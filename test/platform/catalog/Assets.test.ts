@@ -23,9 +23,8 @@ const assetsOf = (text: string, more: Partial<AssetIndex.Index> = {}) => {
   return { bundle: AssetIndex.encode(index), parts: new Map(parts.map((bytes) => [digestOf(bytes), bytes])) }
 }
 
-const start = (seed: number, ids: ReadonlyArray<string>, old: ReadonlyArray<string> = []) => {
+const start = (seed: number, ids: ReadonlyArray<string>) => {
   const cluster = new CatalogCluster({ seed, ids })
-  for (const id of old) cluster.old.add(id)
   cluster.tellMembers()
   cluster.reign(1, ids[0] ?? "", { replicas: ids.slice(1, 3) })
   cluster.world.runFor(100)
@@ -180,14 +179,10 @@ describe("Assets", () => {
     assert.deepStrictEqual(holdersOf(cluster, digest), [])
   })
 
-  it("rejects old nodes, missing parts, a platform mismatch and an invalid index", () => {
-    const cluster = start(5, ["a", "b", "c"], ["b"])
+  it("rejects missing parts, a platform mismatch and an invalid index", () => {
+    const cluster = start(5, ["a", "b", "c"])
     const assets = assetsOf("hello")
-    assert.match(cluster.error(upload(cluster, "a", assets)).message, /^b cannot run functions that have assets/)
     const deploy = (bundle: Uint8Array) => cluster.error(cluster.catalog("a").deploy({ name: "hello", bundle })).message
-    assert.match(deploy(assets.bundle), /^b cannot run functions that have assets/)
-    cluster.old.clear()
-    cluster.tellMembers()
     assert.match(deploy(assets.bundle), /some assets of hello are missing/)
     assert.match(
       deploy(assetsOf("x", { platforms: ["darwin-arm64"] }).bundle),

@@ -96,7 +96,7 @@ describe("restoring a function", () => {
     assert.sameMembers([...target.holders("shop")], [...ids])
   })
 
-  it("rejects missing code, an edited version and a cluster with old nodes", () => {
+  it("rejects missing code and an edited version", () => {
     const { snapshot } = backedUp(1)
     const target = start()
     const failure = (snapshot: Snapshot.Snapshot): string =>
@@ -104,9 +104,6 @@ describe("restoring a function", () => {
     assert.include(failure(snapshot), "has the bundle")
     const versions = snapshot.versions.map((manifest) => ({ ...manifest, env: { A: "2" } }))
     assert.include(failure({ ...snapshot, versions }), "does not match its version ID")
-    target.old.add("b")
-    target.tellMembers()
-    assert.include(failure(snapshot), "upgrade b")
     assert.isUndefined(target.live("a", "shop"))
   })
 })

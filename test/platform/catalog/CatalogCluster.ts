@@ -131,8 +131,6 @@ export class CatalogCluster {
   readonly nodes = new Map<string, Node>()
   readonly disks = new Map<string, Map<string, Uint8Array>>()
   readonly logs: Array<string> = []
-  /** Nodes that run a release without asset support. */
-  readonly old = new Set<string>()
   /** Metadata overrides by node. */
   readonly metas = new Map<string, { readonly release: string; readonly eligible: boolean; readonly level?: number }>()
   /** Extracted assets by node, directory and path. */
@@ -318,7 +316,7 @@ export class CatalogCluster {
         release: "1",
         eligible: true,
         tags: {},
-        ...(this.old.has(node.id) ? {} : { files: true, level: FeatureLevel.current }),
+        level: FeatureLevel.current,
         ...this.metas.get(node.id)
       }
     }))

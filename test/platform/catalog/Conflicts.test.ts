@@ -6,7 +6,6 @@ import * as Manifest from "../../../src/contract/Manifest.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
 import * as Changes from "../../../src/platform/catalog/Changes.ts"
 import * as Conflicts from "../../../src/platform/catalog/Conflicts.ts"
-import * as EpochOrder from "../../../src/platform/catalog/EpochOrder.ts"
 import * as Stamp from "../../../src/platform/catalog/Stamp.ts"
 import * as ConflictCheck from "../../../src/platform/health/doctor/ConflictCheck.ts"
 import * as Findings from "../../../src/platform/health/doctor/Findings.ts"
@@ -45,10 +44,10 @@ class Replica {
 
   learn(record: FunctionRecord): void {
     CatalogState.apply(this.state, Conflicts.resolve(this.state, structuredClone(record)))
-    this.epoch = Math.max(this.epoch, this.state.highestByEpoch?.stamp.epoch ?? 0)
+    this.epoch = Math.max(this.epoch, this.state.epoch)
   }
 
-  /** Without `now`, writes a plain counter as older releases do. */
+  /** Without `now`, writes a plain counter, as in the oldest stored records. */
   private write(now: number | undefined, build: (fresh: Stamp.Stamp) => FunctionRecord): void {
     this.learn(build(CatalogState.nextStamp(this.state, { epoch: this.epoch, master: this.master, above: 0, now })))
   }
@@ -139,13 +138,6 @@ describe("concurrent deploys", () => {
     }
   })
 
-  it("leave an old master counting from the latest write", () => {
-    const { main } = partitioned()
-    main.learn(CatalogState.removal(Manifest.FunctionName.make("other"), { epoch: 9, sequence: 7, master: "b" }))
-    main.learn(EpochOrder.clockMarker(main.state) ?? assert.fail())
-    assert.deepInclude(main.state.highestByEpoch?.stamp, { epoch: 9, sequence: Stamp.sequenceAt(100) })
-    assert.isUndefined(EpochOrder.clockMarker(main.state))
-  })
 })
 
 describe("a removal", () => {
@@ -303,7 +295,7 @@ describe("random histories", () => {
     }
   })
 
-  it("converge on a live version that also wins in the epoch order of older releases", () => {
+  it("converge on a live version that is the latest write", () => {
     for (const seed of seeds) {
       const { records, replicas } = history(seed)
       heal(...replicas)
@@ -313,7 +305,7 @@ describe("random histories", () => {
         ...aliases["live"] ?? [],
         ...(removed === undefined ? [] : [{ stamp: removed, version: undefined }])
       ])
-      const winner = writes.sort((x, y) => Stamp.compareByEpoch(y.stamp, x.stamp))[0]
+      const winner = writes.sort((x, y) => Stamp.compare(y.stamp, x.stamp))[0]
       assert.strictEqual(winner?.version, first.record.aliases["live"]?.[0]?.version, `seed ${seed}`)
     }
   })

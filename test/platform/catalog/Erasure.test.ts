@@ -1,8 +1,4 @@
 import { assert, describe, it } from "@effect/vitest"
-import * as Result from "effect/Result"
-import * as Schema from "effect/Schema"
-import * as Kind from "../../../src/platform/catalog/Kind.ts"
-import * as UpgradeRecord from "../../../src/platform/upgrade/UpgradeRecord.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 const name = "hello"
@@ -58,32 +54,5 @@ describe("erasing a version", () => {
     for (const prefix of ["", version.slice(0, 5), "abcdef", "staging"]) {
       assert.deepInclude(cluster.error(erase(prefix)), { reason: "no-version" })
     }
-  })
-
-  it("names an old node that holds it back, even a failed one", () => {
-    const { cluster, erase, version } = started()
-    cluster.old.add("c")
-    cluster.tellMembers()
-    cluster.tellGone(["a", "b"], ["c"])
-    assert.include(cluster.error(erase(version)).message, "upgrade c,")
-  })
-
-  it("waits for an upgrade from an older release to be finalized", () => {
-    const { cluster, erase, version } = started()
-    const kind = Kind.make({ name: UpgradeRecord.kind.name, schema: Schema.Json })
-    const upgrade = (from: string, final: boolean) =>
-      cluster.get(
-        cluster.catalog("b").update(
-          kind,
-          UpgradeRecord.name,
-          () => Result.succeed({ upgrade: { final, release: { from } } })
-        )
-      )
-    upgrade("0.2.0", false)
-    assert.include(cluster.error(erase(version)).message, "shoal upgrade finalize")
-    upgrade("0.2.0", true)
-    assert.strictEqual(cluster.get(erase(version)), version)
-    upgrade("0.10.0", false)
-    assert.strictEqual(cluster.get(erase(version)), version)
   })
 })

@@ -156,19 +156,6 @@ describe("a catalog value", () => {
     const kept = cluster.partsOf("e").recordStore.get("counter/hello")?.value?.text
     assert.strictEqual(kept, JSON.stringify({ count: 4, by: "a" }))
   })
-
-  it("is not sent to 0.1.0 nodes and does not affect their functions", () => {
-    const { add, cluster } = started()
-    cluster.old.add("e")
-    cluster.tellMembers()
-    cluster.get(add("a", 4))
-    const pushed = () => cluster.partsOf("e").recordStore.get("counter/hello") !== undefined
-    cluster.world.runFor(100)
-    assert.isFalse(pushed())
-    const version = cluster.get(cluster.deploy("e", "hello", "1"))
-    cluster.world.runFor(100)
-    for (const id of five) assert.strictEqual(cluster.live(id, "hello"), version)
-  })
 })
 
 describe("merging values", () => {

@@ -3,9 +3,8 @@ import { assert, describe, it } from "@effect/vitest"
 import type * as Manifest from "../../../src/contract/Manifest.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
-const deploy = (limits: Manifest.PartialLimits, old: ReadonlyArray<string> = []): Manifest.Limits => {
+const deploy = (limits: Manifest.PartialLimits): Manifest.Limits => {
   const cluster = new CatalogCluster({ seed: 1, ids: ["a", "b"] })
-  for (const id of old) cluster.old.add(id)
   cluster.tellMembers()
   cluster.reign(1, "a", { replicas: ["b"] })
   cluster.world.runFor(100)
@@ -17,24 +16,18 @@ describe("The default concurrency", () => {
     assert.strictEqual(deploy({ concurrency: 100 }).maxConcurrency, 100)
     assert.notProperty(deploy({}), "maxConcurrency")
   })
-
-  it("is accepted without the new field while an older node could drop it", () => {
-    assert.deepStrictEqual(deploy({ concurrency: 100 }, ["b"]), deploy({}))
-  })
 })
 
 describe("The default timeout", () => {
-  it("becomes a fixed limit if a deploy sets it and every node knows the field", () => {
+  it("becomes a fixed limit if a deploy sets it", () => {
     assert.strictEqual(deploy({ timeoutMs: 30_000 }).maxTimeoutMs, 30_000)
     assert.notProperty(deploy({}), "maxTimeoutMs")
-    assert.deepStrictEqual(deploy({ timeoutMs: 30_000 }, ["b"]), deploy({}))
   })
 })
 
 describe("The default idle timeout", () => {
-  it("becomes a fixed limit if a deploy sets it and every node knows the field", () => {
+  it("becomes a fixed limit if a deploy sets it", () => {
     assert.strictEqual(deploy({ idleMs: 300_000 }).maxIdleMs, 300_000)
     assert.notProperty(deploy({}), "maxIdleMs")
-    assert.deepStrictEqual(deploy({ idleMs: 300_000 }, ["b"]), deploy({}))
   })
 })

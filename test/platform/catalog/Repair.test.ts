@@ -6,7 +6,6 @@ import { createHash } from "node:crypto"
 import * as AssetIndex from "../../../src/contract/AssetIndex.ts"
 import type * as Link from "../../../src/contract/protocol/Link.ts"
 import * as Store from "../../../src/library/cluster/Store.ts"
-import * as LegacyCopy from "../../../src/platform/catalog/LegacyCopy.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 const old = ["a", "b", "c"]
@@ -185,13 +184,5 @@ describe("handover", () => {
       leave(old, 20_000)
       assert.sameMembers(code("d"), partitionMs === 8000 ? all : [])
     }
-  })
-
-  it("copies a bundle and its assets with the requests of older releases, without preparing a change", () => {
-    const { all, cluster, code, join, site, untilReady } = setup()
-    untilReady(join("d"))
-    cluster.get(LegacyCopy.make(cluster.partsOf("b"), { id: "d", within: "1 second" })(site.bundle))
-    assert.sameMembers(code("d"), all.slice(-2))
-    assert.isEmpty(cluster.partsOf("d").recordStore.pending)
   })
 })

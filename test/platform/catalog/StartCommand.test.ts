@@ -1,10 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as Result from "effect/Result"
 import * as AssetPack from "../../../src/bundler/AssetPack.ts"
 import * as Launch from "../../../src/contract/Launch.ts"
-import * as Manifest from "../../../src/contract/Manifest.ts"
-import * as FeatureGate from "../../../src/platform/catalog/FeatureGate.ts"
 import { CatalogCluster } from "./CatalogCluster.ts"
 
 const start = (): CatalogCluster => {
@@ -48,19 +45,5 @@ describe("StartCommand", () => {
       cluster.catalog("a").stage({ name: "shop", bundle, options: { runtime: "process" } })
     )
     assert.match(String(warnings), /^shop runs in a worker thread, .* `shoal deploy --runtime process`/)
-  })
-
-  it("refuses a script that has no fallback while a rollback to 0.3.0 is possible", () => {
-    const cluster = start()
-    const upgrade = { final: false, release: { from: "0.3.0" } }
-    cluster.get(
-      cluster.catalog("a").update(
-        FeatureGate.upgradeKind,
-        Manifest.FunctionName.make("shoal"),
-        () => Result.succeed({ upgrade })
-      )
-    )
-    assert.match(cluster.error(deploy(cluster, { script: "npm start" })).message, /start script requires Shoal 0\.4\.0/)
-    assert.strictEqual(cluster.get(deploy(cluster, { script: "npm start", entry: "app.js" })), "")
   })
 })

@@ -29,13 +29,6 @@ describe("IsolationSettings", () => {
     assert.include(failureOf({ isolation, grant: [text] }), `--grant: "${text}" must be`)
   })
 
-  it("refuses releases that would ignore the setting", () => {
-    const config = Result.getOrThrow(resolve({ isolation }))
-    assert.include(IsolationSettings.explainUnsupported(config, "0.3.9"), "0.3.9 cannot isolate")
-    assert.isUndefined(IsolationSettings.explainUnsupported(config, "0.10.0"))
-    assert.isUndefined(IsolationSettings.explainUnsupported(Result.getOrThrow(resolve({})), "0.3.0"))
-  })
-
   it("rejects the same mistakes in an embedded node", () => {
     const problemOf = (fields: object) =>
       IsolationSettings.findProblem({ ...Result.getOrThrow(resolve({})), ...fields })

@@ -53,12 +53,7 @@ const setUp = (overrides: Overrides = {}) => {
         Effect.provideService(ClusterManager, cluster.manager("b"))
       )
     )
-  const addOldNode = (meta = { release: "0.6.0", level: 4 }) => {
-    cluster.metas.set("c", { ...meta, eligible: true })
-    cluster.tellMembers()
-    cluster.world.runFor(10)
-  }
-  return { addOldNode, ask, cluster, deploy, live, post, restore, snapshot }
+  return { ask, cluster, deploy, live, post, restore, snapshot }
 }
 
 describe("the group option", () => {
@@ -99,34 +94,6 @@ describe("the group option", () => {
     expect([deploy("shop", {}).status, deploy("blog", { group }).status]).toEqual([200, 200])
     expect(post("shop/update", { options: { group } }).body)
       .toMatchObject({ reason: "unshareable", message: expect.stringContaining("--grant") })
-  })
-
-  it("names a node below level 5 on every route, and can still be removed", () => {
-    const { addOldNode, cluster, deploy, live, post, restore, snapshot } = setUp()
-    deploy("shop", { group })
-    const [grouped, saved] = [live("shop"), snapshot("shop")]
-    deploy("shop", {})
-    deploy("blog", { group })
-    deploy("wiki", {})
-    deploy("wiki", { group }, undefined, { rollout: { shares: [10], byHand: true } })
-    addOldNode()
-    const message = expect.stringMatching(/0\.7\.0 or later on every node: upgrade c/)
-    for (
-      const { body } of [
-        deploy("new", { group }),
-        deploy("shop", { group }, undefined, { alias: "next" }),
-        deploy("shop", { group }, undefined, { rollout: { shares: [10] } }),
-        post("shop/update", { options: { group } }),
-        post("shop/rollback", {}),
-        post("wiki/rollout", { action: "promote" }),
-        restore(saved)
-      ]
-    ) expect(body).toMatchObject({ message })
-    expect(cluster.get(Effect.flip(cluster.catalog("b").point({ manifest: grouped })))).toMatchObject({
-      detail: message
-    })
-    expect(live("shop").options).toBeUndefined()
-    expect(post("blog/update", { reset: ["group"] }).status).toBe(200)
   })
 })
 
@@ -260,15 +227,6 @@ describe("the kv option", () => {
     const { deploy } = setUp()
     expect(deploy("shop", { kv: { A: "blog/OWN" } }).status).toBe(400)
     expect(deploy("shop", { kv }, undefined, { env: { OWN: "1" } }).status).toBe(400)
-  })
-
-  it("needs level 6 on every route", () => {
-    const world = setUp()
-    const attempt = prepare(world)
-    world.addOldNode({ release: "0.7.0", level: 5 })
-    for (const { body } of [...attempt(), world.restore(world.snapshot("blog"))]) {
-      expect(body).toMatchObject({ message: expect.stringContaining("0.8.0 or later on every node: upgrade c") })
-    }
   })
 
   it.each<Partial<Grant>>([{ functions: ["shop", "blog", "wiki"] }, { secrets: [] }, { namespaces: ["logins"] }])(

@@ -75,25 +75,6 @@ describe("the key-value store", () => {
     expect(tags.sort()).toEqual(["Failure", "Found"])
   })
 
-  it("fails a consistent read at once if every holder is too old for it", () => {
-    start(4)
-    const spare = cluster.running.find((machine) => !cluster.withCopy.includes(machine)) ?? 0
-    const downgradePeers = Effect.map(Kv.use((kv) => kv.engines), ({ store }) => {
-      const members = store.view.members.map((member) =>
-        member.id === store.self ? member : { ...member, meta: member.meta && { ...member.meta, level: 7 } }
-      )
-      store.view = { ...store.view, members }
-    })
-    expect(cluster.get(spare, "first")).toBe("1")
-    cluster.machine(spare).embed(downgradePeers)
-    cluster.world.runFor(1)
-
-    const began = cluster.world.now
-    expect(cluster.call(spare, readConsistently)).toEqual(failure("unavailable", "needs a holder with Shoal 0.10.0"))
-    expect(cluster.world.now - began).toBeLessThan(100)
-    expect(cluster.get(spare, "first")).toBe("1")
-  })
-
   it("is not created by a minority", () => {
     cluster = new KvCluster()
     cluster.growTo(3)

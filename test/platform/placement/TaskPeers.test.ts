@@ -55,20 +55,20 @@ describe("the release lock", () => {
 })
 
 describe("Placement.assign", () => {
-  const sharesOf = (count: number, statuses: ReadonlyArray<"alive" | "suspect" | "dead" | "old">) => {
+  const sharesOf = (count: number, statuses: ReadonlyArray<"alive" | "suspect" | "dead" | "agent">) => {
     const members = statuses.map((status, i) => ({
       id: `n${i}`,
-      status: status === "old" ? "alive" as const : status,
-      meta: { level: status === "old" ? 1 : 2 }
+      status: status === "agent" ? "alive" as const : status,
+      meta: status === "agent" ? undefined : {}
     }))
     const manifest = { ...manifestOf("shop"), options: { processes: { worker: { count } } } }
     return members.map(({ id }) => Placement.assign({ self: id, members }, [manifest]).size)
   }
 
-  it("spreads the count evenly over the active nodes that support it", () => {
+  it("spreads the count evenly over the active nodes that run functions", () => {
     for (let count = 0; count <= 10; count++) {
-      const [dead, old, ...shares] = sharesOf(count, ["dead", "old", "alive", "suspect", "alive"])
-      assert.deepStrictEqual([dead, old, shares.reduce((a, b) => a + b)], [0, 0, count])
+      const [dead, agent, ...shares] = sharesOf(count, ["dead", "agent", "alive", "suspect", "alive"])
+      assert.deepStrictEqual([dead, agent, shares.reduce((a, b) => a + b)], [0, 0, count])
       assert.isAtMost(Math.max(...shares) - Math.min(...shares), 1)
     }
   })

@@ -80,13 +80,11 @@ describe.each(["client", "master"])(`with a killed %s (SEED=${seed})`, (fault) =
     }
   )
 
-  it.each([8, 7])("a plain rollback at level %d leaves a hotfix alone when it is repeated", (level) => {
+  it("a plain rollback leaves a hotfix alone when it is repeated", () => {
     let writes = 0
     for (;; writes++) {
       const world = ProjectWorld.make({ seed: seed * 100 + writes })
       const { cluster, state } = world
-      cluster.metas.set("c", { release: level === 7 ? "0.9.0" : "0.10.0", eligible: true, level })
-      cluster.tellMembers()
       world.deploy(first)
       world.deploy(second, { prune: true })
       world.deployAlone("same", "hotfix")

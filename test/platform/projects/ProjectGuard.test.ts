@@ -112,13 +112,6 @@ describe("a deploy that would put an empty namespace in the place of keys", () =
     })
   })
 
-  it("needs every node for a binding that keeps its namespace", () => {
-    const { cluster, deploy } = ProjectWorld.make()
-    cluster.metas.set("c", { release: "0.10.0", eligible: true, level: 8 })
-    cluster.tellMembers()
-    expect(deploy({ old: fn({ USERS: "./DATA" }) }).body).toMatchObject({ message: expect.stringContaining("0.11.0") })
-  })
-
   it("cannot bind another function's namespace", () => {
     for (const to of ["old/DATA", "./../old/DATA", "./"]) expect(run([{ next: fn({ USERS: to }) }]).status).toBe(400)
   })

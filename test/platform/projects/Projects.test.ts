@@ -87,16 +87,6 @@ describe("a project", () => {
     }
   })
 
-  it("keeps a history that 0.9.0 can read while a node runs it", () => {
-    const { ask, cluster, deploy, rollback, state } = ProjectWorld.make()
-    cluster.metas.set("c", { release: "0.9.0", eligible: true, level: 7 })
-    cluster.tellMembers()
-    for (const a of ["1", "2", "3"]) deploy({ a })
-    expect(rollback().body).not.toHaveProperty("formerRevision")
-    expect(state()).toEqual({ a: "2" })
-    expect(ask("b", "GET", "/system/projects").body).toMatchObject([{ revision: 2, undone: [] }])
-  })
-
   it("names the hotfix that a rollback undoes, and the canary that it leaves", () => {
     const { cluster, deploy, deployAlone, rollback } = ProjectWorld.make()
     for (const a of ["1", "2"]) deploy({ a, b: "1" })
@@ -188,14 +178,6 @@ describe("a project", () => {
     expect(state()).toEqual({ a: "2", b: "blog" })
     rollback({ revision: 1, except: ["b"] })
     expect(state()).toEqual({ a: "1", b: "blog" })
-  })
-
-  it("names a node on 0.8.0", () => {
-    const { cluster, deploy, state } = ProjectWorld.make()
-    cluster.metas.set("c", { release: "0.8.0", eligible: true, level: 6 })
-    cluster.tellMembers()
-    expect(deploy({ a: "1" }).body).toMatchObject({ message: expect.stringMatching(/0\.9\.0.*\bc\b/) })
-    expect(state()).toEqual({})
   })
 })
 

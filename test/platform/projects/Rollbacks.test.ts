@@ -139,16 +139,6 @@ describe("a plain rollback", () => {
     expect([world.state(), world.variables("pay")]).toEqual([{ cart: "good", pay: "1" }, { KEY: "new" }])
   })
 
-  it("keeps variables and hotfixes while a node runs 0.9.0", () => {
-    const { cluster, deployAlone, rollback, setEnv, state, variables } = afterBadDeploy()
-    cluster.metas.set("c", { release: "0.9.0", eligible: true, level: 7 })
-    cluster.tellMembers()
-    deployAlone("pay", "fixed")
-    setEnv("cart", { KEY: "new" })
-    expect(rollback().body).toMatchObject({ revision: 1 })
-    expect([state(), variables("cart")]).toEqual([{ cart: "good", pay: "fixed" }, { KEY: "new" }])
-  })
-
   it("changes nothing if the variables do not fit the earlier version", () => {
     const { deploy, rollback, setEnv, state } = ProjectWorld.make()
     deploy({ cart: { code: "good", env: { TEXT: "x".repeat(10_000) } } })

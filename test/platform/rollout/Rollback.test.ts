@@ -90,15 +90,6 @@ describe("a rollback", () => {
     assert.strictEqual(cluster.live("c", "hello"), first)
   })
 
-  it("polls 0.1.0 nodes for confirmation", () => {
-    const { back, cluster, deploy } = started()
-    deploy("1")
-    deploy("2")
-    cluster.old.add("c")
-    cluster.tellMembers()
-    assert.deepStrictEqual(cluster.get(back("a")).unconfirmed, [])
-  })
-
   it("goes back one version each time, and explains when none is left", () => {
     const { back, cluster, deploy } = started()
     const [first, second] = [deploy("1"), deploy("2")]

@@ -128,12 +128,6 @@ describe("a rollout", () => {
     for (const version of [first, next]) assert.isDefined(CatalogState.manifestOf(record, version))
   })
 
-  it("is rejected while any node runs 0.1.0", () => {
-    const { cluster, next, of } = started()
-    cluster.old.add("d")
-    cluster.tellMembers()
-    assert.match(cluster.error(of("a").begin({ name, to: next, plan })).message, /^d cannot split traffic/)
-  })
 })
 
 describe("an automatic promotion on an isolated node", () => {

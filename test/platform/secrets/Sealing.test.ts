@@ -165,7 +165,7 @@ describe("sealed secrets", () => {
     assert.deepStrictEqual(restored.values(), { TOKEN: "new" })
   })
 
-  it("require a key, a valid value and an upgraded cluster", () => {
+  it("require a key and a valid value", () => {
     const cluster = start("a", "b")
     const a = boot(cluster, "a", 1)
     const failure = (value: string, { secrets } = a) => cluster.error(secrets.set("A", Redacted.make(value)))._tag
@@ -173,8 +173,5 @@ describe("sealed secrets", () => {
     for (const value of ["", "a\0b", "\ud800", "é".repeat(8193)]) assert.strictEqual(failure(value), "Invalid")
     a.set("A", "x".repeat(16_384))
     assert.lengthOf(a.values()["A"] ?? "", 16_384)
-    cluster.old.add("b")
-    cluster.tellMembers()
-    assert.strictEqual(failure("value"), "FeatureUnavailable")
   })
 })

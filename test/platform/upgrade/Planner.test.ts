@@ -47,9 +47,9 @@ describe("a three-node upgrade", () => {
           .run()
         assert.deepStrictEqual(checks.violations, [], `${after}`)
         assert.deepStrictEqual(processes.map(({ isServing, version }) => [isServing, version]), [
-          [true, "0.2.0"],
-          [true, "0.2.0"],
-          [true, "0.2.0"]
+          [true, "1.2.0"],
+          [true, "1.2.0"],
+          [true, "1.2.0"]
         ], `${after}`)
       }
     })

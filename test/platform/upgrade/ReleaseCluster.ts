@@ -37,7 +37,6 @@ interface Begun {
 export class ReleaseCluster {
   readonly cluster: CatalogCluster
   /** The reasons why nodes refuse versions, keyed by `NODE VERSION`. */
-  readonly vetoes = new Map<string, string>()
   readonly services = new Map<string, Upgrades["Service"]>()
   readonly versions = new Map<string, string>()
   /** The nodes that are serving on their client address. */
@@ -82,9 +81,9 @@ export class ReleaseCluster {
     }
     this.cluster = new CatalogCluster({ seed: 1, ids, kinds: [UpgradeRecord.kind] })
     for (const id of ids) {
-      this.versions.set(id, "0.2.0")
+      this.versions.set(id, "1.2.0")
       this.serving.add(id)
-      this.cluster.metas.set(id, { release: "0.2.0", eligible: true })
+      this.cluster.metas.set(id, { release: "1.2.0", eligible: true })
     }
     this.cluster.tellMembers()
     this.cluster.world.runFor(100)
@@ -187,7 +186,7 @@ export class ReleaseCluster {
       launch: (launch) =>
         Effect.suspend(() => {
           if (this.launches.has(launch.id)) return Effect.void
-          const isBroken = this.broken !== undefined && launch.installed.release.version !== "0.2.0"
+          const isBroken = this.broken !== undefined && launch.installed.release.version !== "1.2.0"
           if (this.broken === "slow") return Effect.never
           if (this.broken === "refused") {
             return Effect.fail(new InfrastructureError({ reason: "refused", message: "no room" }))
@@ -218,9 +217,8 @@ export class ReleaseCluster {
     return LocalNode.of({
       name: id,
       version,
-      installed: { release: Release.installed("0.2.0"), entry: "shoal.js" },
+      installed: { release: Release.installed("1.2.0"), entry: "shoal.js" },
       launch,
-      veto: (target) => this.vetoes.get(`${id} ${target}`),
       isReady: Effect.sync(() => !this.isUnable),
       setEligible: (eligible) =>
         Effect.sync(() =>

@@ -9,7 +9,7 @@ import * as Replacement from "../../../src/platform/upgrade/Replacement.ts"
 import { ReleaseCluster, releaseOf } from "./ReleaseCluster.ts"
 
 const ids = ["a", "b", "c"]
-const next = releaseOf("0.3.0")
+const next = releaseOf("1.3.0")
 
 /** Publishes a newer release and advances the clock. */
 const released = (cluster: ReleaseCluster, ms = 60_000): ReleaseCluster => {
@@ -21,7 +21,7 @@ const released = (cluster: ReleaseCluster, ms = 60_000): ReleaseCluster => {
 describe("a cluster with a release source", () => {
   it("upgrades every node, with the master last", () => {
     const cluster = released(new ReleaseCluster(ids))
-    assert.deepStrictEqual(cluster.alive, ["A 0.3.0", "B 0.3.0", "C 0.3.0"])
+    assert.deepStrictEqual(cluster.alive, ["A 1.3.0", "B 1.3.0", "C 1.3.0"])
     assert.strictEqual(cluster.serving.size, 3)
     assert.isAtLeast(cluster.leastServing, 3)
     assert.deepStrictEqual(cluster.gone.at(-1), "a")
@@ -55,22 +55,22 @@ describe("a cluster with a release source", () => {
     assert.deepStrictEqual([cluster.record.found, cluster.record.upgrade], [next, undefined])
     cluster.tell("b", { _tag: "apply" })
     cluster.runFor(60_000)
-    assert.deepStrictEqual(cluster.alive, ["A 0.3.0", "B 0.3.0", "C 0.3.0"])
+    assert.deepStrictEqual(cluster.alive, ["A 1.3.0", "B 1.3.0", "C 1.3.0"])
   })
 
   it("aborts on a higher error rate and waits for a manual retry", () => {
     const cluster = new ReleaseCluster(ids)
     cluster.errors = 0.3
     released(cluster)
-    assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
-    assert.match(cluster.record.failed[0]?.reason ?? "", /^\d+ of \d+ calls failed; on 0\.2\.0, 0 of/)
+    assert.deepStrictEqual(cluster.alive, ["a 1.2.0", "b 1.2.0", "c 1.2.0"])
+    assert.match(cluster.record.failed[0]?.reason ?? "", /^\d+ of \d+ calls failed; on 1\.2\.0, 0 of/)
     const { steps } = cluster
     cluster.errors = 0
     cluster.runFor(60_000)
     assert.deepStrictEqual(cluster.steps, steps)
     cluster.tell("c", { _tag: "retry" })
     cluster.runFor(60_000)
-    assert.deepStrictEqual(cluster.alive, ["A 0.3.0", "B 0.3.0", "C 0.3.0"])
+    assert.deepStrictEqual(cluster.alive, ["A 1.3.0", "B 1.3.0", "C 1.3.0"])
   })
 
   for (const broken of ["SyntaxError: unexpected token", "refused"]) {
@@ -78,7 +78,7 @@ describe("a cluster with a release source", () => {
       const cluster = new ReleaseCluster(ids)
       cluster.broken = broken
       released(cluster)
-      assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+      assert.deepStrictEqual(cluster.alive, ["a 1.2.0", "b 1.2.0", "c 1.2.0"])
       assert.match(cluster.record.failed[0]?.reason ?? "", /^[BC] failed: (SyntaxError|no room)/)
       assert.strictEqual(cluster.launches.size, broken === "refused" ? 0 : 3)
       const { release } = toStatus(cluster.status("a"))
@@ -97,7 +97,7 @@ describe("a cluster with a release source", () => {
       const cluster = new ReleaseCluster(ids, { holdMs: 60_000, deadlineMs: 20_000 })
       cluster.broken = broken
       released(cluster, 40_000)
-      assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+      assert.deepStrictEqual(cluster.alive, ["a 1.2.0", "b 1.2.0", "c 1.2.0"])
       assert.strictEqual(cluster.record.failed[0]?.reason, reason)
     })
   }
@@ -110,53 +110,53 @@ describe("a cluster with a release source", () => {
     assert.strictEqual(cluster.serving.size, 3)
     cluster.tell("a", { _tag: "abort" })
     cluster.runFor(10_000)
-    assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+    assert.deepStrictEqual(cluster.alive, ["a 1.2.0", "b 1.2.0", "c 1.2.0"])
   })
 
   it("requires a working canary even when no calls are required", () => {
     const plan = { calls: 0, deadlineMs: 400_000 }
     const cluster = new ReleaseCluster(ids, plan)
     cluster.callsEveryMs = Infinity
-    assert.deepStrictEqual(released(cluster).alive, ["A 0.3.0", "B 0.3.0", "C 0.3.0"])
+    assert.deepStrictEqual(released(cluster).alive, ["A 1.3.0", "B 1.3.0", "C 1.3.0"])
     const unable = new ReleaseCluster(ids, plan)
     unable.callsEveryMs = Infinity
     unable.isUnable = true
     released(unable, 500_000)
-    assert.deepStrictEqual(unable.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+    assert.deepStrictEqual(unable.alive, ["a 1.2.0", "b 1.2.0", "c 1.2.0"])
     assert.match(unable.record.failed[0]?.reason ?? "", /was not ready within 300 s/)
   })
 
   it("upgrades a single node, and nodes that restart in place", () => {
-    assert.deepStrictEqual(released(new ReleaseCluster(["a"])).alive, ["A 0.3.0"])
+    assert.deepStrictEqual(released(new ReleaseCluster(["a"])).alive, ["A 1.3.0"])
     const cluster = released(new ReleaseCluster(ids, {}, { isInPlace: true }))
-    assert.deepStrictEqual(cluster.alive, ["a 0.3.0", "b 0.3.0", "c 0.3.0"])
+    assert.deepStrictEqual(cluster.alive, ["a 1.3.0", "b 1.3.0", "c 1.3.0"])
     assert.isAtLeast(cluster.leastServing, 2)
-    assert.deepStrictEqual(released(new ReleaseCluster(["a"], {}, { isInPlace: true })).alive, ["a 0.3.0"])
+    assert.deepStrictEqual(released(new ReleaseCluster(["a"], {}, { isInPlace: true })).alive, ["a 1.3.0"])
   })
 
   it("rolls back to the running release after an upgrade that failed in between", () => {
     const cluster = released(new ReleaseCluster(ids, {}, { isInPlace: true }), 25_000)
-    for (const [version, errors] of [["0.4.0", 0.3], ["0.5.0", 0]] as const) {
+    for (const [version, errors] of [["1.4.0", 0.3], ["1.5.0", 0]] as const) {
       cluster.offered = releaseOf(version)
       cluster.errors = errors
       cluster.runFor(25_000)
     }
-    assert.deepStrictEqual(cluster.alive, ["a 0.5.0", "b 0.5.0", "c 0.5.0"])
+    assert.deepStrictEqual(cluster.alive, ["a 1.5.0", "b 1.5.0", "c 1.5.0"])
     cluster.tell("a", { _tag: "abort" })
     cluster.runFor(15_000)
-    assert.deepStrictEqual(cluster.alive, ["a 0.3.0", "b 0.3.0", "c 0.3.0"])
+    assert.deepStrictEqual(cluster.alive, ["a 1.3.0", "b 1.3.0", "c 1.3.0"])
   })
 
   it("replaces a node that an earlier upgrade left behind, but not one that an operator upgraded", () => {
     const cluster = released(new ReleaseCluster(ids, {}, { isInPlace: true }), 25_000)
-    cluster.offered = releaseOf("0.4.0")
-    while (cluster.record.upgrade?.program.version !== "0.4.0") cluster.runFor(10)
+    cluster.offered = releaseOf("1.4.0")
+    while (cluster.record.upgrade?.program.version !== "1.4.0") cluster.runFor(10)
     const { upgrade } = cluster.record
-    const nodes = ["0.2.0", "0.4.0", "0.9.0"].map((version) => (
+    const nodes = ["1.2.0", "1.4.0", "1.9.0"].map((version) => (
       { name: `on-${version}`, version, run: 1, eligible: true, isAlive: true }
     ))
-    const outdated = Replacement.nodesToReplace("0.4.0", upgrade, { at: 0, nodes, successor: (name) => name })
-    assert.deepStrictEqual(outdated.map(({ version }) => version), ["0.2.0"])
+    const outdated = Replacement.nodesToReplace("1.4.0", upgrade, { at: 0, nodes, successor: (name) => name })
+    assert.deepStrictEqual(outdated.map(({ version }) => version), ["1.2.0"])
   })
 
   it("stays aborted when a canary that was still starting joins afterwards", () => {
@@ -165,10 +165,10 @@ describe("a cluster with a release source", () => {
     while (cluster.launches.size === 0) cluster.runFor(10)
     cluster.tell("a", { _tag: "abort" })
     cluster.runFor(3000)
-    assert.include(cluster.alive, "B 0.3.0")
+    assert.include(cluster.alive, "B 1.3.0")
     assert.strictEqual(cluster.record.upgrade?.release.phase, "over")
     cluster.runFor(12_000)
-    assert.deepStrictEqual(cluster.alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+    assert.deepStrictEqual(cluster.alive, ["a 1.2.0", "b 1.2.0", "c 1.2.0"])
   })
 
   for (
@@ -181,7 +181,7 @@ describe("a cluster with a release source", () => {
       while (!isServing()) cluster.runFor(5)
       cluster.end(name, 5000)
       cluster.runFor(60_000)
-      assert.deepStrictEqual(cluster.alive, nodes.map((id) => `${id.toUpperCase()} 0.3.0`), cluster.steps.join("\n"))
+      assert.deepStrictEqual(cluster.alive, nodes.map((id) => `${id.toUpperCase()} 1.3.0`), cluster.steps.join("\n"))
       assert.isAtLeast(cluster.leastServing, nodes.length)
       assert.isTrue(cluster.steps.some((step) => step.endsWith(`${name} failed: it was ended`)))
     })
@@ -190,7 +190,7 @@ describe("a cluster with a release source", () => {
   it("rolls back in place", () => {
     const cluster = new ReleaseCluster(ids, {}, { isInPlace: true })
     cluster.errors = 0.3
-    assert.deepStrictEqual(released(cluster).alive, ["a 0.2.0", "b 0.2.0", "c 0.2.0"])
+    assert.deepStrictEqual(released(cluster).alive, ["a 1.2.0", "b 1.2.0", "c 1.2.0"])
     assert.strictEqual(cluster.record.upgrade?.release.phase, "over")
   })
 })

@@ -57,7 +57,7 @@ interface Ghost {
 }
 
 const second = 1000
-const next = releaseOf("0.3.0")
+const next = releaseOf("1.3.0")
 const commands = ["apply", "retry", "promote", "pause", "resume", "abort", "finalize"] as const
 
 const none: CanaryAnalysis.Numbers = { former: { calls: 0, errors: 0 }, next: { calls: 0, errors: 0 } }
@@ -123,7 +123,7 @@ export class UpgradeTrial implements World {
       byHand: false,
       deadlineMs: this.pick([60, 120]) * second
     }
-    for (let i = 0; i < this.size; i++) this.start(`n${i}`, "0.2.0", undefined, 0)
+    for (let i = 0; i < this.size; i++) this.start(`n${i}`, "1.2.0", undefined, 0)
     for (const process of this.processes) Object.assign(process, { eligible: true, isServing: true })
     this.checks = new UpgradeChecks(this)
   }
@@ -300,7 +300,7 @@ export class UpgradeTrial implements World {
         at: this.now,
         numbers: this.counts,
         canReturn: upgrade === undefined || this.answers(side, upgrade.release.from),
-        running: this.master(side)?.version ?? "0.2.0",
+        running: this.master(side)?.version ?? "1.2.0",
         plan: this.plan,
         master: this.master(side)?.name,
         size: this.size

@@ -4,7 +4,7 @@ import * as Release from "../../../src/platform/upgrade/Release.ts"
 import * as Upgrade from "../../../src/platform/upgrade/Upgrade.ts"
 import { ReleaseCluster, releaseOf } from "./ReleaseCluster.ts"
 
-const program = releaseOf("0.3.0")
+const program = releaseOf("1.3.0")
 
 /** Starts a cluster that has announced a release without applying it. */
 const offered = () => {
@@ -19,51 +19,21 @@ describe("an upgrade", () => {
     assert.strictEqual(cluster.refused("b", { _tag: "apply" }).reason, "no-release")
     cluster.offered = program
     assert.match(cluster.refused("c", { _tag: "apply", version: "9.0.0" }).message, /9\.0\.0/)
-    cluster.tell("c", { _tag: "apply", version: "0.3.0" })
+    cluster.tell("c", { _tag: "apply", version: "1.3.0" })
     cluster.runFor(500)
     for (const id of ["a", "b", "c"]) {
       const { found, running, upgrade } = cluster.status(id)
-      assert.deepStrictEqual([running, found], ["0.2.0", undefined])
-      assert.deepInclude(upgrade, { program, former: Release.installed("0.2.0"), last: "a" })
+      assert.deepStrictEqual([running, found], ["1.2.0", undefined])
+      assert.deepInclude(upgrade, { program, former: Release.installed("1.2.0"), last: "a" })
     }
     assert.strictEqual(cluster.refused("a", { _tag: "apply" }).reason, "running")
-  })
-
-  it("is refused with the reason if the node must not run the release that it would move to", () => {
-    const cluster = offered()
-    cluster.vetoes.set("a 0.3.0", "too new").set("a 0.2.0", "too old")
-    assert.strictEqual(cluster.refused("a", { _tag: "apply" }).message, "too new")
-    assert.isUndefined(cluster.status("a").upgrade)
-    cluster.tell("c", { _tag: "apply" })
-    assert.strictEqual(cluster.refused("a", { _tag: "abort" }).message, "too old")
-    assert.isUndefined(cluster.status("a").upgrade?.release.verdict)
-  })
-
-  it("is refused if the release would drop a function's key-value bindings", () => {
-    const releases = offered()
-    const { cluster } = releases
-    for (const [id, meta] of cluster.metas) cluster.metas.set(id, { ...meta, level: 6 })
-    cluster.tellMembers()
-    releases.runFor(100)
-    cluster.get(cluster.catalog("a").deploy({ name: "shop", bundle: Buffer.from("//"), options: { kv: { A: true } } }))
-    assert.include(releases.refused("a", { _tag: "apply" }).message, "shop without its key-value bindings")
-  })
-
-  it("does not replace a node that must not run the release, even if another node accepted it", () => {
-    const cluster = offered()
-    for (const id of ["a", "b"]) cluster.vetoes.set(`${id} 0.3.0`, "no sandbox")
-    cluster.tell("c", { _tag: "apply" })
-    cluster.vetoes.set("c 0.3.0", "no sandbox")
-    cluster.runFor(10_000)
-    assert.match(cluster.status("c").upgrade?.steps.map(({ text }) => text).join() ?? "", /failed: no sandbox/)
-    assert.deepStrictEqual([...new Set(cluster.versions.values())], ["0.2.0"])
   })
 
   it("that was aborted requires a manual retry", () => {
     const cluster = offered()
     cluster.tell("c", { _tag: "apply" })
     const { failed, upgrade } = cluster.tell("b", { _tag: "abort" })
-    assert.deepInclude(failed[0], { version: "0.3.0", digest: program.digest })
+    assert.deepInclude(failed[0], { version: "1.3.0", digest: program.digest })
     assert.strictEqual(upgrade?.release.phase, "returning")
     assert.match(cluster.refused("b", { _tag: "promote" }).message, /already decided: returned/)
     cluster.runFor(5000)
@@ -72,13 +42,13 @@ describe("an upgrade", () => {
   })
 
   it("sends traffic to ready canaries, and none during a rollback", () => {
-    const launch = { id: "0".repeat(16), replaces: "b", name: "b.b", version: "0.3.0", at: 0, state: "ready" } as const
+    const launch = { id: "0".repeat(16), replaces: "b", name: "b.b", version: "1.3.0", at: 0, state: "ready" } as const
     const { upgrade } = offered().tell("c", { _tag: "apply" })
     assert.isDefined(upgrade)
     if (upgrade === undefined) return
     assert.isUndefined(Upgrade.canariesOf({ ...upgrade, launches: [{ ...launch, state: "asked" }] }))
     const ready = { ...upgrade, launches: [launch, { ...launch, name: "c.b", state: "failed" as const }] }
-    assert.deepStrictEqual(Upgrade.canariesOf(ready), { nodes: ["b.b"], share: 1000, stage: "0.3.0/1/0" })
+    assert.deepStrictEqual(Upgrade.canariesOf(ready), { nodes: ["b.b"], share: 1000, stage: "1.3.0/1/0" })
     // One canary in a three-node cluster cannot take half the traffic.
     const half = { ...ready, release: { ...upgrade.release, stage: 1 } }
     assert.strictEqual(Upgrade.canariesOf(half)?.share, 2500)

@@ -73,14 +73,14 @@ const smallFiles = (count: number, text: string) =>
   ])
 
 it.effect.each([true, false])(
-  "packs small files only if every node can read that (%s)",
+  "packs small files only in a compact snapshot (%s)",
   (isCompact) =>
     Effect.gen(function*() {
       const { blobs, restore } = makeStore()
       const files = smallFiles(500, "first")
       const { index } = yield* SnapshotWriter.write(blobs, Stream.fromIterable(files), { isCompact })
       const { length } = yield* Stream.runCollect(Snapshots.blobsOf(blobs.read, index, new Set()))
-      assert.deepStrictEqual([length < 25, yield* Snapshots.needsV4(blobs.read, index)], [isCompact, isCompact])
+      assert.strictEqual(length < 25, isCompact)
       assert.deepStrictEqual(yield* restore(index), Buffer.concat(files.filter((_) => _ instanceof Uint8Array)))
     }).pipe(Effect.provide(Digest.layerWebCrypto))
 )

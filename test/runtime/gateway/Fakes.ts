@@ -200,6 +200,7 @@ export const manifestOf = (name: string, limits: Manifest.PartialLimits = {}): L
 export const idleLoad: Link.NodeLoad = {
   spareCores: 2,
   freeMb: 16_384,
+  spareMb: 14_746,
   totalMb: 16_384,
   instances: 0,
   maxInstances: 64,

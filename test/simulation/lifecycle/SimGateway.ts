@@ -118,7 +118,7 @@ export class SimGateway {
     const idle = { instances: 1, inflight: 0, queued: 0, utilization: 0, queueMs: 0, isActive: false }
     const held = this.#reserved.map(([name]) => ({ ...idle, name, version: "" }))
     const pools = [...Array.from(this.#warm, ([version, name]) => ({ ...idle, name, version })), ...held]
-    const memory = { freeMb: isFull ? 0 : 4000, totalMb: 4096, isFull }
+    const memory = { freeMb: isFull ? 0 : 4000, spareMb: isFull ? 0 : 3590, totalMb: 4096, isFull }
     return { ...memory, spareCores: 2, instances: pools.length, maxInstances: 64, reserved: this.#reserved, pools }
   }
 

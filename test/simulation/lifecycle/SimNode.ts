@@ -110,8 +110,7 @@ const nodeLayer = Effect.fnUntraced(
       data: `${ip}:7948`,
       release: version,
       eligible: launch === undefined,
-      tags: {},
-      files: true
+      tags: {}
     })
     const join = seeds.map((seed) => `${seed}:7946`)
     return NodeFeatures.layer({

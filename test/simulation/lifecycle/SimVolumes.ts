@@ -65,7 +65,7 @@ const diskOf = (files: Files): Volumes.Disk => {
         list(copy),
         (paths) => attempt(Effect.forEach(paths, (path) => files.remove(`data/${copy}/${path}`), { discard: true }))
       ),
-    markInUse: () => Effect.void
+    reserve: Effect.void
   }
 }
 

@@ -23,7 +23,7 @@ export interface Node extends Role.Ranked {
 
 export interface Topology {
   /** Returns undefined for a membership-only node. */
-  readonly readMeta: typeof NodeMeta.decode
+  readonly readMeta: (bytes: Uint8Array, startedAt: number) => NodeMeta.NodeMeta | undefined
   readonly nodes: Map<MemberId, Node>
   /** The nodes that were stored since the last `refresh`. */
   readonly added: Array<Node>
@@ -68,7 +68,8 @@ const isUp = (node: Node): boolean => isActiveStatus(node.member.status)
 
 const toNode = ({ readMeta }: Topology, member: Member, known: Node | undefined): Node => {
   const sameRun = known !== undefined && known.bootId === member.bootId
-  const meta = sameRun && sameBytes(known.member.meta, member.meta) ? known.meta : readMeta(member.meta)
+  const isSame = sameRun && sameBytes(known.member.meta, member.meta)
+  const meta = isSame ? known.meta : readMeta(member.meta, member.startedAt)
   return {
     id: member.id,
     bootId: member.bootId,

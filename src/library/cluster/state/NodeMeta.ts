@@ -1,9 +1,8 @@
 /** Encodes the metadata that a node advertises: its addresses, release and eligibility to become master. PURE.
  *
  * Tags and application metadata may already use all 512 bytes, which leaves no room for a feature level field. Instead,
- * the order of the JSON fields encodes the level. If `tags` is the first field, a level is present. Releases before
- * 0.3.0 never put it first. The order of the other five required fields then gives the level, from 1 to 120. Code that
- * rewrites metadata must preserve the order of these fields. */
+ * the order of the JSON fields encodes the level. `tags` comes first, and the order of the other five gives the level,
+ * from 1 to 120. Code that rewrites metadata must preserve the order of these fields. */
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import * as FeatureLevel from "./FeatureLevel.ts"
@@ -21,12 +20,10 @@ export const NodeMeta = Schema.Struct({
   release: Schema.String,
   /** Whether the node can become master. False for canaries. */
   eligible: Schema.Boolean,
-  tags: Schema.Record(Schema.String, Schema.String),
-  /** Whether the node supports function assets. Nodes on 0.1.0 do not. */
-  files: Schema.optionalKey(Schema.Boolean)
+  tags: Schema.Record(Schema.String, Schema.String)
 })
 export type NodeMeta = typeof NodeMeta.Type & {
-  /** The node's feature level. Absent for releases before 0.3.0. */
+  /** The node's feature level. Absent if `tags` is not the first field. */
   readonly level?: number
 }
 
@@ -35,7 +32,6 @@ const permuted: ReadonlyArray<string> = ["http", "rpc", "data", "release", "elig
 /** Encodes a feature level as a permutation of the metadata fields. `level - 1` is written in the factorial number
  * system, and each digit picks the next field from those that remain. */
 const orderOf = (level: number): ReadonlyArray<string> => {
-  if (level === 0) return [...permuted, "tags"]
   const order = ["tags"]
   const rest = [...permuted]
   let digits = level - 1
@@ -78,6 +74,5 @@ export const decode = (bytes: Uint8Array): NodeMeta | undefined => {
   const meta = decodeFields(json.value)
   if (!Exit.isSuccess(meta)) return undefined
   const level = levelOf(Object.keys(json.value))
-  // Every node at level 1 or higher supports assets, even if long tags left no room for the `files` field.
-  return level === 0 ? meta.value : { ...meta.value, files: true, level }
+  return level === 0 ? meta.value : { ...meta.value, level }
 }

@@ -71,7 +71,7 @@ const choose = <B extends { readonly summary: Outline }>(
   return first && older.reduce((best, each) => supersedes(each, best) ? each : best, first)
 }
 
-/** A backup whose summary is unknown was taken by 0.6.0, or with another passphrase. */
+/** A backup's summary is unknown if its mark is empty, or has another passphrase. */
 export interface Retained extends Stored {
   readonly summary?: Outline | undefined
 }

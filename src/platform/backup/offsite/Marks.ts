@@ -1,5 +1,4 @@
-/** Writes and reads the object that marks a backup as verified or incomplete. It holds the backup's encrypted summary,
- * and is empty if 0.6.0 wrote it. */
+/** Writes and reads the object that marks a backup as verified or incomplete. It holds the backup's encrypted summary. */
 import * as DateTime from "effect/DateTime"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"

@@ -17,8 +17,8 @@ import * as ClusterView from "../../../library/cluster/state/ClusterView.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import * as AdminError from "../../api/AdminError.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
+import * as Values from "../../stored/Values.ts"
 import * as VolumePeers from "../../volumes/VolumePeers.ts"
-import * as Archive from "../Archive.ts"
 import * as ClusterBackup from "../ClusterBackup.ts"
 import * as KvBackup from "../KvBackup.ts"
 import * as Lineage from "../Lineage.ts"
@@ -77,7 +77,6 @@ const upload = Effect.fnUntraced(function*(destination: Destination, options: Up
   const backup = yield* Effect.mapError(
     ClusterBackup.prepare({
       allowMissing: true,
-      format: Archive.format,
       withinMs: snapshotsMs,
       passphrase: options.passphrase
     }),
@@ -186,8 +185,8 @@ const attempt = Effect.fnUntraced(function*(
     )
   }
   const round = retried?.round ?? (yield* OffsiteState.randomId)
-  // The claim replaces the only record of what an earlier release has stored.
-  if (last !== undefined && last.isTraced !== true) yield* OffsiteState.extendLineage(yield* OffsiteState.lineage)
+  // The claim replaces the only record of an untraced backup.
+  if (last !== undefined && Values.isUntraced(last)) yield* OffsiteState.extendLineage(yield* OffsiteState.lineage)
   const claim = { node, bootId, requests, startedAt, round, isTraced: true as const, warnings: last?.warnings ?? [] }
   yield* update(
     OffsiteRecord.attempt,

@@ -7,9 +7,9 @@ export const Summary = Schema.Struct({
   createdAt: Schema.Finite,
   /** Identifies a scheduled or requested backup. Its retries have the same round. */
   round: Schema.optionalKey(Schema.String),
-  /** Names the backup and its predecessors. Absent before 0.8.0, and in a mark that replaced a lost one. */
+  /** Names the backup and its predecessors. Absent if they are unknown, as in a mark that replaced a lost one. */
   lineage: Schema.optionalKey(Lineage),
-  /** Set if the backup was due before its node started. Absent before 0.9.0. */
+  /** Set if the backup was due before its node started. */
   wasOverdue: Schema.optionalKey(Schema.Literal(true)),
   functions: Schema.Array(Schema.String),
   volumes: Schema.Array(Schema.Struct({

@@ -4,14 +4,14 @@ import * as Manifest from "../../../contract/Manifest.ts"
 import type { SavedVolume } from "../../api/BackupSchemas.ts"
 import type { Gap } from "../../api/OffsiteSchemas.ts"
 import * as Snapshot from "../../catalog/Snapshot.ts"
+import * as Archives from "../../stored/Archives.ts"
 import type * as Archive from "../Archive.ts"
 import type { Summary } from "./Summary.ts"
 
 const stateOf = ({ problem, snapshot }: SavedVolume): Gap["state"] | undefined => {
   if (snapshot === null) return "unusable"
   if (typeof problem !== "string") return undefined
-  // 0.6.0 recorded unreadable paths only in this sentence.
-  return snapshot.omitted !== undefined || problem.endsWith("of its paths cannot be read") ? "partial" : "stale"
+  return Archives.omitsPaths(snapshot, problem) ? "partial" : "stale"
 }
 
 export class SummaryBuilder {

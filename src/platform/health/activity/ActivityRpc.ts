@@ -1,4 +1,4 @@
-/** The wire formats of call samples and of the ledger's changes. They require feature level 5. */
+/** The wire formats of call samples and of the ledger's changes. */
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"

@@ -1,6 +1,6 @@
 /** The catalog's records of alerts: the operator's URLs, and the failures that have been announced. PURE.
  *
- * The latest write wins. Older nodes replicate these values without reading them. */
+ * The latest write wins. */
 import * as Schema from "effect/Schema"
 import * as Manifest from "../../../contract/Manifest.ts"
 import { Format } from "../../api/AlertSchemas.ts"

@@ -1,7 +1,7 @@
 /** The announced problems, as the catalog stores them for the next master. PURE.
  *
- * A record has room for few entries, so the others are stored as hashes. Entries of 0.6.0 have no subject, and their key
- * is a hash of their remedy. Both kinds are matched with the problems that they stand for. */
+ * A record has room for few entries, so the others are stored as hashes. The key of an entry without a subject is
+ * a hash of its remedy. Both kinds are matched with the problems that they stand for. */
 import * as Hash from "effect/Hash"
 import * as Schema from "effect/Schema"
 import * as TextHash from "../../../library/swim/TextHash.ts"
@@ -36,15 +36,15 @@ export const maxEntries = 2200
 
 const hashOf = (key: string): string => key.startsWith("#") ? key.slice(1) : TextHash.hash(key).toString(36)
 
-/** Returns the key that 0.6.0 gives a problem. */
-export const formerKeyOf = ({ check, node, remedy }: Check.Problem): string => {
+/** Returns the key of a problem that has no subject. */
+export const remedyKeyOf = ({ check, node, remedy }: Check.Problem): string => {
   const source = check === "calls" || check === "functions" ? "Function" : node ?? "Cluster"
   return `${check} ${Hash.string(`${source} ${remedy}`).toString(36)}`
 }
 
 export const keyOf = (problem: Check.Problem): string =>
   problem.subject === undefined
-    ? formerKeyOf(problem)
+    ? remedyKeyOf(problem)
     : `${problem.isWarning === true ? "warning" : "failure"} ${Check.identityOf(problem)}`
 
 export const of = (problem: Check.Problem): Announced => {
@@ -111,7 +111,7 @@ export const findCovered = (entry: Announced, problems: ReadonlyArray<Check.Prob
   const isOpenEnded = /\b\d+ more\b/.test(text) || (source._tag === "Cluster" && text.length >= maxText)
   if (isOpenEnded) return candidates
   const named = candidates.filter(({ subject = "" }) => names(text.replace(/^\S+: /, ""), subject.split(" ")[0] ?? ""))
-  const alike = candidates.filter((each) => formerKeyOf(each) === key)
+  const alike = candidates.filter((each) => remedyKeyOf(each) === key)
   if (named.length === 0) return alike
   // A function's dead jobs and its late ones have different remedies.
   return check === "jobs" ? named.filter((each) => alike.includes(each)) : named

@@ -66,7 +66,7 @@ export const toStored = (state: State): ReadonlyArray<Announced.Announced> =>
 
 /** Gives each problem its key. Of several reports of one problem, the first is described. */
 const identify = (problems: ReadonlyArray<Check.Problem>): ReadonlyMap<string, Check.Problem> => {
-  const formerKeys = new Set(problems.filter(({ subject }) => subject !== undefined).map(Announced.formerKeyOf))
+  const formerKeys = new Set(problems.filter(({ subject }) => subject !== undefined).map(Announced.remedyKeyOf))
   const failing = new Set(problems.filter(Check.isFailure).map(Check.identityOf))
   const found = new Map<string, Check.Problem>()
   for (const problem of problems) {

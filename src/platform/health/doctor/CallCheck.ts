@@ -2,6 +2,7 @@
 import * as Manifest from "../../../contract/Manifest.ts"
 import * as CallSample from "../../../contract/protocol/CallSample.ts"
 import * as Causes from "../../../contract/protocol/Causes.ts"
+import * as Versions from "../../stored/Versions.ts"
 import type { Ledger } from "../activity/Ledger.ts"
 import * as Minutes from "../activity/Minutes.ts"
 import * as Slowdown from "../activity/Slowdown.ts"
@@ -156,8 +157,7 @@ const findSlowdown = (
     return Check.warning("latency", name, `${message} instead of ${formatMs(speed.usualMs)}, mostly ${where}`, remedy)
   }
   // An app's default timeout allows for long polls.
-  const mayPoll = options?.connections?.streams === true ||
-    (options?.runtime === "process" && limits.timeoutMs === Manifest.defaults.timeoutMs)
+  const mayPoll = options?.connections?.streams === true || Versions.allowsActiveResponse({ limits, options })
   const answered = lastCalls.filter((call) => !VersionRecord.isFailure(call))
   const isNear = answered.length >= minStreak && answered.every(([, ms]) => ms >= nearTimeout * limits.timeoutMs) &&
     at - (record.minutes[0] ?? 0) * Minutes.minuteMs >= lastingMs

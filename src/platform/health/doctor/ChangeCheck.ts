@@ -112,12 +112,7 @@ export const make = Effect.gen(function*() {
   const { findFailing, findServed } = yield* makeCalls
   const { findStarved, listRunning, start } = yield* makeStarts
   const { call } = yield* PeerClient.make(ProbeRpc)
-  const readOutcomes = (id: string) =>
-    Effect.catchIf(
-      call({ id, within: "20 seconds" }, (_) => _.ProbeOutcomes()),
-      ({ reason }) => reason === "Unsupported",
-      () => Effect.succeed([])
-    )
+  const readOutcomes = (id: string) => call({ id, within: "20 seconds" }, (_) => _.ProbeOutcomes())
 
   const record: Examiner["record"] = Effect.fnUntraced(function*(id, changed = []) {
     const orNothing = <A>(read: Effect.Effect<ReadonlyArray<A>, PeerClient.Unreachable>) =>

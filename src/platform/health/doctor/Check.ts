@@ -48,13 +48,9 @@ export const isAboutFunction = ({ check, node }: Problem): boolean =>
   ofFunctions.has(check) || (check === "schedules" && node === undefined)
 
 export const reportedBy = (node: string, problems: ReadonlyArray<Reported> = []): ReadonlyArray<Problem> =>
-  problems.map((problem) => {
-    // A node on 0.7.0 names the function only at the start of the subject.
-    const name = ofFunctions.has(problem.check) ? problem.subject?.split(" ")[0] : undefined
-    return { ...name !== undefined && { function: name }, ...problem, node }
-  })
+  problems.map((problem) => ({ ...problem, node }))
 
-/** Identifies a problem, whatever its wording and severity. A node older than 0.7.0 names no subject. */
+/** Identifies a problem, whatever its wording and severity. */
 export const identityOf = (problem: Problem): string =>
   `${problem.check} ${isAboutFunction(problem) ? "" : problem.node ?? ""} ${problem.subject ?? problem.remedy}`
 

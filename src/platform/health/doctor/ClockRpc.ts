@@ -1,4 +1,4 @@
-/** The RPC that measures clock skew between nodes. Nodes running 0.1.0 do not support it. */
+/** The RPC that measures clock skew between nodes. */
 import * as Clock from "effect/Clock"
 import type * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"

@@ -29,7 +29,7 @@ export interface Report {
   readonly problems?: ReadonlyArray<Problem> | undefined
   readonly nodeVersion?: string | undefined
   readonly exposure?: Exposure | undefined
-  /** See `SharedSettings.describe`. Nodes older than 0.5.0 report neither their settings nor their links. */
+  /** See `SharedSettings.describe`. */
   readonly settings?: Readonly<Record<string, string>> | undefined
 }
 

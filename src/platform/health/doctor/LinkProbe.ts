@@ -69,11 +69,7 @@ export const make = Effect.fnUntraced(function*(membership: Membership["Service"
   const probeControl = (member: MemberView): Effect.Effect<Pick<Facts.Peer, "silent" | "clock">> =>
     Effect.match(call({ member, within: probeTimeout }, (client) => readClock(() => client.ClockRead())), {
       onSuccess: (clock) => ({ clock, silent: undefined }),
-      // An older node rejects this RPC as unknown, which still shows that the node is reachable.
-      onFailure: (error) => ({
-        clock: undefined,
-        silent: error.reason === "Unsupported" ? undefined : PeerClient.summarize(error)
-      })
+      onFailure: (error) => ({ clock: undefined, silent: PeerClient.summarize(error) })
     })
 
   /** Uses a new connection, because dropped packets stall theirs, which would delay heartbeats and later checkups. A TLS

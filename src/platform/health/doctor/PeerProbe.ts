@@ -1,4 +1,4 @@
-/** Asks another node about itself and its links. An older node answers as much as its release supports. */
+/** Asks another node about itself and its links. */
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
 import type { Problem } from "../../../library/actor/Problems.ts"
@@ -6,7 +6,6 @@ import type { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as PeerClient from "../../../library/cluster/PeerClient.ts"
 import type { MemberView } from "../../../library/cluster/state/ClusterView.ts"
 import type * as Peers from "../../../library/peers/Peers.ts"
-import * as CoreChecks from "./CoreChecks.ts"
 import type * as Facts from "./Facts.ts"
 import { notExposed, ProbeRpc } from "./ProbeRpc.ts"
 
@@ -14,9 +13,9 @@ const timeout = "3 seconds"
 /** Longer than the node's own probes can take. */
 const checkupTimeout = "15 seconds"
 
-/** An older node rejects a newer RPC as unknown, which still shows that it is reachable. */
+/** A member without an address, such as an agent, has nothing to report. */
 const hasFailed = (result: Result.Result<unknown, PeerClient.Unreachable>): boolean =>
-  Result.isFailure(result) && result.failure.reason !== "Unsupported" && result.failure.reason !== "NoAddress"
+  Result.isFailure(result) && result.failure.reason !== "NoAddress"
 
 const unreadable: Problem = {
   check: "streams",
@@ -33,11 +32,10 @@ export const make: Effect.Effect<Probe, never, ClusterManager | Peers.Peers> = E
   ({ call }) =>
     Effect.fnUntraced(function*(member, targets) {
       const target = { member, within: timeout } as const
-      const [disk, problems, exposure] = yield* Effect.all([
-        call(target, (client) => client.ProbeDisk()),
+      const [problems, exposure] = yield* Effect.all([
         call(target, (client) => client.ProbeProblems()),
         call(target, (client) => client.ProbeExposure())
-      ], { concurrency: 3, mode: "result" })
+      ], { concurrency: 2, mode: "result" })
       const checkup = hasFailed(problems) ? undefined : yield* Effect.result(
         call({ member, within: checkupTimeout }, (client) => client.ProbeCheckup({ targets }))
       )
@@ -46,9 +44,6 @@ export const make: Effect.Effect<Probe, never, ClusterManager | Peers.Peers> = E
         id: member.id,
         problems: [
           ...Result.getOrElse(problems, () => []),
-          ...own?.problems.some(({ check }) => check === "disk")
-            ? []
-            : CoreChecks.diskProblemsOf(Result.getOrUndefined(disk) ?? Infinity),
           ...own?.problems ?? (checkup === undefined || hasFailed(checkup) ? [unreadable] : [])
         ],
         exposure: Result.getOrElse(exposure, () => hasFailed(exposure) ? undefined : notExposed),

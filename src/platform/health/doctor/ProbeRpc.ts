@@ -1,4 +1,4 @@
-/** The RPCs with which nodes examine each other and report their health. Nodes older than 0.3.0 do not support them. */
+/** The RPCs with which nodes examine each other and report their health. */
 import * as Context from "effect/Context"
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
@@ -46,7 +46,7 @@ export type Visit = typeof Visit.Type
 const Report = Schema.Struct({
   id: Schema.String,
   problems: Schema.Array(Problems.Problem),
-  /** Apart from `problems`, all of which a master on 0.6.0 takes for failures. */
+  /** The problems that are no failures. */
   warnings: Schema.optionalKey(Schema.Array(Problems.Problem)),
   settings: Schema.Record(Schema.String, Schema.String),
   queues: Schema.Array(Job.Counts)
@@ -67,17 +67,17 @@ export class ProbeRpc extends RpcGroup.make(
     payload: { padding: Schema.String.check(Schema.isMaxLength(echoBytes)) },
     success: Schema.String
   }),
-  /** Returns the free bytes in the data directory, or null if the operating system does not report them. */
+  /** Returns the free bytes in the data directory, or null if they are unknown. Only 0.11.0 calls this. */
   Rpc.make("ProbeDisk", { success: Schema.NullOr(Schema.Finite) }),
-  /** Returns the node's ongoing failures. Since 0.4.0. */
+  /** Returns the node's ongoing failures. */
   Rpc.make("ProbeProblems", { success: Schema.Array(Problems.Problem) }),
   Rpc.make("ProbeExposure", { success: Schema.Struct({ isIsolated: Schema.Boolean, isPublic: Schema.Boolean }) }),
-  /** Makes the node examine its resources, and its links to `targets`. Since 0.5.0. */
+  /** Makes the node examine its resources, and its links to `targets`. */
   Rpc.make("ProbeCheckup", {
     payload: { targets: Schema.Array(Schema.String).check(Schema.isMaxLength(maxTargets)) },
     success: Checkup
   }),
-  /** Makes the node request the caller's listeners, and returns each error. Requires feature level 4, as do the rest. */
+  /** Makes the node request the caller's listeners, and returns each error. */
   Rpc.make("ProbeVisit", {
     payload: { visits: Schema.Array(Visit).check(Schema.isMaxLength(64)) },
     success: Schema.Array(Schema.NullOr(Schema.String))

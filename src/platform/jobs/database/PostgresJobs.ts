@@ -32,7 +32,7 @@ const move = (from: Service, to: Service, name: string) =>
   )
 
 /** Reports the peers that still use the embedded store. A node has to restart to change its store, so each process is
- * asked only until it responds. Nodes on 0.3.0 never do. */
+ * asked only until it responds. */
 const watchPeers = Effect.fnUntraced(function*(peers: JobPeers) {
   const known = new Map<string, { readonly bootId: number; readonly isEmbedded: boolean }>()
   while (true) {

@@ -36,7 +36,7 @@ const schema = `
   PRAGMA user_version = ${format};
   COMMIT;`
 
-/** Added after the first format. Earlier releases ignore this table. */
+/** A stored database may lack this table, which is no part of the format. */
 const presence = "CREATE TABLE IF NOT EXISTS presence (id INTEGER PRIMARY KEY, seen_at INTEGER NOT NULL)"
 
 const columns = "id, queue, state, attempts, created_at, updated_at, run_at, error, holders, generation, term, revision"

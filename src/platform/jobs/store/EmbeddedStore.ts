@@ -81,8 +81,7 @@ const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repai
         }))),
     list: Effect.fnUntraced(function*(filter) {
       const jobs = [...(yield* lookup.askAll((_) => _.JobList({ filter }))).flat(), ...yield* own(JobList({ filter }))]
-      // Nodes on 0.3.0 ignore `held`.
-      const unique = new Map(jobs.filter(({ held }) => filter.held !== true || held).map((job) => [job.id, job]))
+      const unique = new Map(jobs.map((job) => [job.id, job]))
       return [...unique.values()].sort(JobRecord.newestFirst).slice(0, StoreRules.limitOf(filter))
     }),
     counts: Effect.fnUntraced(function*(scope) {

@@ -34,7 +34,7 @@ export const groupOf = ({ holders }: Pick<JobRecord, "holders">): string => JSON
 export const holdersOf = (group: string): ReadonlyArray<string> => JSON.parse(group) as ReadonlyArray<string>
 
 /** A held job's holders start with this marker and the node that holds it, followed by its real holders. No node owns
- * such a job, so none claims it. To 0.3.0, which has no held jobs, the marker is a node that has failed. */
+ * such a job, so none claims it. */
 const heldMarker = "(held)"
 
 export const isHeld = ({ holders }: Pick<JobRecord, "holders">): boolean => holders[0] === heldMarker

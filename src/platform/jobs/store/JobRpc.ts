@@ -1,5 +1,4 @@
-/** The RPCs between the nodes of the embedded job store. New fields must be optional. Releases before 0.3.0 do not
- * support these calls. */
+/** The RPCs between the nodes of the embedded job store. New fields must be optional. */
 import * as Rpc from "effect/rpc/Rpc"
 import * as RpcGroup from "effect/rpc/RpcGroup"
 import * as Schema from "effect/Schema"
@@ -60,6 +59,6 @@ export class JobRpc extends RpcGroup.make(
   Rpc.make("JobCounts", { payload: {}, success: Schema.Array(Job.Counts), error }),
   /** Returns true once the receiver has seen the caller join and all the receiver's jobs are fully replicated. */
   Rpc.make("JobReplicated", { payload: { from: Node }, success: Schema.Boolean, error }),
-  /** Returns whether the node keeps new jobs in its embedded store. Since 0.4.0. */
+  /** Returns whether the node keeps new jobs in its embedded store. */
   Rpc.make("JobIsEmbedded", { payload: {}, success: Schema.Boolean, error })
 ) {}

@@ -15,7 +15,7 @@ import type * as Job from "./Job.ts"
 /** The store refused or failed a request. After `Unavailable`, the change may still take effect, so a retry is safe
  * only with the same job ID. For every other reason nothing was changed. */
 export class JobStoreError extends Schema.TaggedError<JobStoreError>()("JobStoreError", {
-  reason: Schema.Literals(["QueueFull", "DiskFull", "TooLarge", "FeatureUnavailable", "Unavailable"]),
+  reason: Schema.Literals(["QueueFull", "DiskFull", "TooLarge", "Unavailable"]),
   message: Schema.String
 }) {}
 

@@ -54,7 +54,7 @@ export const awaitCopies = (peers: JobPeers.JobPeers, onDelay: (reason: string) 
 }
 
 export class ReadinessRpc extends RpcGroup.make(
-  /** Sends `JobReplicated` to the nodes in `to`, and returns those that did not confirm. Since 0.6.0. */
+  /** Sends `JobReplicated` to the nodes in `to`, and returns those that did not confirm. */
   Rpc.make("JobRelayReplicated", {
     payload: { from: Node, to: Schema.Array(Schema.String) },
     success: Schema.Array(Schema.String)

@@ -14,7 +14,7 @@ export type Condition = "full" | "broken"
 
 export type Trouble = Condition | "silent" | "gone"
 
-/** The status that a node reports in each exchange. Nodes on 0.3.0 send only `leaving`. */
+/** The status that a node reports in each exchange. */
 export interface Status {
   readonly leaving: boolean
   readonly condition?: Condition | undefined
@@ -159,7 +159,7 @@ export class Roster {
     return true
   }
 
-  /** A broken node says that it is leaving, so that peers on 0.3.0 avoid it too. */
+  /** A broken node says that it is leaving, so that its peers give it no new jobs. */
   get status(): Status {
     return { leaving: this.leaving || this.condition === "broken", condition: this.condition, rebuilds: this.rebuilds }
   }

@@ -4,7 +4,7 @@
  * and can differ only in the paths that either has logged since.
  *
  * The log is only a hint: its readers check the result against the totals, and otherwise compare every key. It may
- * therefore have gaps, as it does after 0.8.0 has written to the file. */
+ * therefore have gaps. */
 import type { DatabaseSync, StatementSync } from "node:sqlite"
 import type { Landmark, LogPage, LogSpan } from "../KvSchemas.ts"
 

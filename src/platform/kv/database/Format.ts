@@ -29,7 +29,7 @@ export const schema = `
   CREATE TABLE preserved (scan TEXT, ${columns.replace("path", "path TEXT")}, PRIMARY KEY (scan, path));
   PRAGMA user_version = ${format};`
 
-/** A copy works without these, and 0.8.0 can use a file that has them, so they are no part of the format. */
+/** A copy works without these, so they are no part of the format. They are added to a file that lacks them. */
 export const additions = {
   changes: ChangeLog.schema,
   live: "CREATE INDEX live ON rows (path) WHERE size IS NOT NULL"

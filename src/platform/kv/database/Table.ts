@@ -52,7 +52,7 @@ interface Cursor {
   readonly sequence: number
 }
 
-/** 0.8.0 drops `hasUsage` when it changes a row, because it does not update the records of usage. */
+/** Without `hasUsage`, the records of usage are missing or out of date. */
 interface StoredTotals extends Totals {
   readonly hasUsage?: boolean
 }
@@ -313,7 +313,7 @@ export class Table {
     return rows
   }
 
-  /** Call it once, before any change. It reads every row only if 0.8.0 has written to the file. */
+  /** Call it once, before any change. It reads every row only if the file has no current records of usage. */
   loadUsage(): void {
     const names = this.#all<{ name: string }>("SELECT name FROM records WHERE name GLOB 'usage *'")
     const recorded = names.flatMap(({ name }) => this.record<Usage>(name) ?? [])

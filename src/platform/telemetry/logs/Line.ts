@@ -49,15 +49,14 @@ export type Line = typeof Line.Type
 /** Selects log lines. An omitted field matches everything. */
 export const Filter = Schema.Struct({
   function: Schema.optionalKey(Schema.String),
-  /** Matches any of these functions. Requires feature level 7. */
+  /** Matches any of these functions. */
   functions: Schema.optionalKey(Schema.Array(Schema.String)),
   /** The minimum severity. */
   level: Schema.optionalKey(Level),
   callId: Schema.optionalKey(Schema.String),
   /** Unix time in milliseconds. */
   since: Schema.optionalKey(Schema.Finite),
-  /** Selects the request log, and in it the statuses with this prefix. Nodes older than 0.5.0 ignore this field, so
-   * their lines must be filtered again. */
+  /** Selects the request log, and in it the statuses with this prefix. */
   status: Schema.optionalKey(Schema.String)
 })
 export type Filter = typeof Filter.Type

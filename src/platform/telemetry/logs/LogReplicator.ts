@@ -71,7 +71,7 @@ export const make = Effect.gen(function*() {
     if (lines.length === 0) return
     const result = yield* Effect.result(call({ member, within: sendTimeout }, (client) => client.LogKeep({ lines })))
     if (result._tag === "Success") sent.set(key, Math.max(next, sent.get(key) ?? 0))
-    else if (result.failure.reason === "Unsupported" || result.failure.reason === "Defect") sent.set(key, Infinity)
+    else if (result.failure.reason === "Defect") sent.set(key, Infinity)
   })
 
   const sendAll = Effect.fnUntraced(function*({ members, self }: ClusterView.ClusterView) {

@@ -1,4 +1,4 @@
-/** RPCs for reading and replicating logs. New fields must be optional. Release 0.1.0 does not support these calls. */
+/** RPCs for reading and replicating logs. New fields must be optional. */
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"

@@ -23,10 +23,8 @@ export interface Source {
   readonly follow: (filter: Line.Filter, from: number) => Stream.Stream<Batch, string>
 }
 
-const reasonOf = (cause: Cause.Cause<unknown>): string => {
-  if (Peers.unknownProcedure(cause) !== undefined) return "runs an older release that does not store logs"
-  return Predicate.isTagged(Cause.squash(cause), "Crowded") ? "has too many clients following its logs" : Event.silent
-}
+const reasonOf = (cause: Cause.Cause<unknown>): string =>
+  Predicate.isTagged(Cause.squash(cause), "Crowded") ? "has too many clients following its logs" : Event.silent
 
 /** Creates a function that lists the log sources in a cluster view. */
 export const make = Effect.gen(function*() {
@@ -34,11 +32,9 @@ export const make = Effect.gen(function*() {
   const { connect } = yield* PeerClient.make(LogRpc)
   const remote = <E>(
     member: ClusterView.MemberView,
-    filter: Line.Filter,
     use: (client: Client) => Stream.Stream<Batch, E>
   ): Stream.Stream<Batch, string> =>
     Stream.unwrap(Effect.map(connect({ member }), use)).pipe(
-      Stream.map((batch) => ({ ...batch, lines: batch.lines.filter((line) => Line.matches(filter, line)) })),
       Stream.catchCause((cause) => Stream.fail(reasonOf(cause)))
     )
 
@@ -49,11 +45,11 @@ export const make = Effect.gen(function*() {
       history: (filter, size) =>
         member.id === self
           ? logStore.history(filter, size)
-          : remote(member, filter, (_) => _.LogHistory({ filter, size })),
+          : remote(member, (_) => _.LogHistory({ filter, size })),
       follow: (filter, from) =>
         member.id === self
           ? Stream.mapError(logStore.follow(filter, from), () => "has too many clients following its logs")
-          : remote(member, filter, (_) => _.LogFollow({ filter, from }))
+          : remote(member, (_) => _.LogFollow({ filter, from }))
     }))
 })
 

@@ -1,5 +1,4 @@
-/** The RPC for fetching a peer's call statistics. It must stay compatible across releases. Release 0.1.0 does not
- * support it. */
+/** The RPC for fetching a peer's call statistics. It must stay compatible across releases. */
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Rpc from "effect/rpc/Rpc"

@@ -7,6 +7,7 @@ import { existsSync } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as DataDirectory from "../../../os/DataDirectory.ts"
+import * as StoredDirectory from "../../stored/Directory.ts"
 import * as Policy from "../sources/Policy.ts"
 
 export const ActiveRelease = Schema.Struct({
@@ -31,8 +32,14 @@ export const isNewer = (release: Pick<ActiveRelease, "version">, than: Pick<Acti
     () => false
   )
 
-/** The file stores absolute paths, as 0.2.0 expects. `root` records the location of the data directory, so that the
- * paths can be adjusted if the directory is moved or copied. */
+type Program = Pick<ActiveRelease, "version" | "entry">
+
+/** Returns the release that a restart runs. An operator may have installed a newer one since the last upgrade. */
+export const newest = (installed: Program, active: Program | undefined): Program =>
+  active !== undefined && isNewer(active, installed) ? active : installed
+
+/** The installed release reads the file too, so its paths are absolute. `root` records the location of the data directory,
+ * so that the paths can be adjusted if the directory is moved or copied. */
 const Text = Schema.fromJsonString(Schema.Struct({ ...ActiveRelease.fields, root: Schema.optionalKey(Schema.String) }))
 const decode = Schema.decodeUnknownOption(Text)
 
@@ -48,12 +55,12 @@ export const read = async (home: string): Promise<ActiveRelease | undefined> => 
   const { fallback, root = Path.resolve(home), ...served } = stored
   const moved = (path: string): string =>
     path === root || path.startsWith(root + Path.sep) ? Path.resolve(home, Path.relative(root, path)) : path
-  return {
+  return StoredDirectory.closeUpgrade({
     ...served,
     dataDir: moved(served.dataDir),
     entry: moved(served.entry),
     ...(fallback === undefined ? {} : { fallback: { ...fallback, entry: moved(fallback.entry) } })
-  }
+  })
 }
 
 export const write = async (home: string, served: ActiveRelease): Promise<void> => {

@@ -1,5 +1,5 @@
 /** Manages a machine's two data directories, or slots: `DIR` and `DIR/next`. A replacement node uses whichever slot the
- * old node is not using. A node launched by 0.2.0 uses `DIR.b` instead of `DIR/next` until the next upgrade.
+ * old node is not using.
  *
  * A process must hold a slot's lock to modify the slot, so a node that is still draining never loses its files. */
 import * as Effect from "effect/Effect"
@@ -12,6 +12,7 @@ import * as NodeKeyring from "../../../library/cluster/keys/NodeKeyring.ts"
 import * as DataDirectory from "../../../os/DataDirectory.ts"
 import * as Directory from "../../../os/Directory.ts"
 import * as DirectoryLock from "../../../os/DirectoryLock.ts"
+import * as StoredDirectory from "../../stored/Directory.ts"
 import type { InfrastructureError } from "../Infrastructure.ts"
 import { attempt, refuse } from "./DriverError.ts"
 import * as LaunchInfo from "./LaunchInfo.ts"
@@ -46,24 +47,17 @@ export const prepare = (
     yield* attempt(() => copyKeyring(from, to), to)
   }))
 
-const legacySlot = (root: string): string => `${root}.b`
-
-/** Whether `DIR.b` is one of this node's slots, according to the launch records inside it. This check ensures that an
- * unrelated directory named `DIR.b` is never modified. */
-const ownsLegacySlot = async (root: string): Promise<boolean> => {
-  const launches = Path.join(legacySlot(root), ".launches")
-  const ids = await Fs.readdir(launches).catch((): ReadonlyArray<string> => [])
-  return ids.some((id) => LaunchInfo.read(Path.join(launches, id, "launch"))?.home?.dataDir === root)
-}
+const ownsFormerSlot = async (root: string): Promise<boolean> =>
+  (await StoredDirectory.launchesInFormerSlot(root)).some((file) => LaunchInfo.read(file)?.home?.dataDir === root)
 
 /** Locks and returns the existing slots other than `current`. */
 export const lockIdle = Effect.fnUntraced(function*(
   root: string,
   current: string
 ): Effect.fn.Return<ReadonlyArray<string>, DirectoryLock.FolderLocked, Scope.Scope> {
-  const legacy = (yield* Effect.promise(() => ownsLegacySlot(root))) ? [legacySlot(root)] : []
+  const former = (yield* Effect.promise(() => ownsFormerSlot(root))) ? [StoredDirectory.formerSlot(root)] : []
   // Compare real paths, because either path may contain a symbolic link.
-  const idle = [root, other(root, root), ...legacy].filter((slot) =>
+  const idle = [root, other(root, root), ...former].filter((slot) =>
     existsSync(slot) && realpathSync(slot) !== realpathSync(current)
   )
   for (const slot of idle) yield* DirectoryLock.acquire(slot)
@@ -95,6 +89,6 @@ export const state: ReadonlyArray<string> = [
 
 /** Erases the node state in a locked slot. */
 export const clear = async (root: string, slot: string): Promise<void> => {
-  const paths = slot === legacySlot(root) ? [slot] : state.map((name) => Path.join(slot, name))
+  const paths = slot === StoredDirectory.formerSlot(root) ? [slot] : state.map((name) => Path.join(slot, name))
   for (const path of paths) await Directory.remove(path)
 }

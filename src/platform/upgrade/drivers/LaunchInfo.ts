@@ -18,7 +18,7 @@ export const Home = Schema.Struct({
   args: Schema.Array(Schema.String),
   /** The release that the operator installed on this machine. */
   installed: Installed,
-  /** The configured cluster ports. Absent if a 0.2.0 node launched this node. */
+  /** The configured cluster ports. Optional, so that any launcher's file decodes and can be declined. */
   ports: Schema.optionalKey(Schema.Struct({ bind: Schema.Int, rpc: Schema.Int, data: Schema.Int })),
   /** The dashboard token, which stays valid across upgrades. */
   pageToken: Schema.optionalKey(Schema.String)

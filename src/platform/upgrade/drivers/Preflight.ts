@@ -1,5 +1,5 @@
-/** Checks that a release can start by running it with `--version`. From 0.8.0 on, it also compiles the node's
- * modules then, which shortens its first start. */
+/** Checks that a release can start by running it with `--version`. It also compiles the node's modules then, which
+ * shortens its first start. */
 import { execFile } from "node:child_process"
 import process from "node:process"
 

@@ -122,9 +122,6 @@ const start = async (
 const settingsOf = async (own: Options, name: string): Promise<Readonly<Record<string, string>>> => {
   const { config: { advertise, bind, data, http, rpc }, home } = own
   const settings = { name, "data-dir": nextSlot(own), http: formatAddress({ ...http, port: 0 }) }
-  // A 0.2.0 node does not tell its replacement which ports were configured. However, those ports are free whenever the
-  // replacement takes the original name, so the original flags can be used unchanged.
-  if (home.ports === undefined && name === home.name) return settings
   if (advertise !== undefined && advertise.port !== bind.port) {
     throw refuse(
       "--advertise and --bind use different ports, so a replacement node on this machine would be unreachable: use --infrastructure in-place"

@@ -5,8 +5,8 @@
  * stdin, and Node has no `dup2` to do that. Instead, a helper process holds the socket while this process closes stdin,
  * and then sends the socket back. The kernel assigns it the lowest free descriptor, which is now 0.
  *
- * This preserves only one socket. A node without public listeners preserves its HTTP socket. Every release supports
- * this. A node with public listeners gives all of its listeners to a second helper, and preserves the IPC channel to
+ * This preserves only one socket. A node without public listeners preserves its HTTP socket. A node
+ * with public listeners gives all of its listeners to a second helper, and preserves the IPC channel to
  * that helper. The new release then requests the listeners over that channel. */
 import { type ChildProcess, spawn } from "node:child_process"
 import * as Fs from "node:fs"

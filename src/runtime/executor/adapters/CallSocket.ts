@@ -202,7 +202,7 @@ export class CallSocket extends Duplex {
   }
 
   /** Emits `timeout` after `ms` without traffic. Zero disables the timeout. In the worker runtime, this method does
-   * nothing. Earlier releases ignored the timeout, and existing functions may depend on that. */
+   * nothing. Deployed functions may depend on that. */
   setTimeout(ms: number, listener?: () => void): this {
     clearTimeout(this.#idleTimer)
     this.#idleTimer = undefined

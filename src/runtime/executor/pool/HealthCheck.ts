@@ -27,7 +27,7 @@ export interface Target {
 
 interface Failure {
   readonly outcome: string
-  /** Whether some request got a redirect, which was enough to pass before 0.6.0. */
+  /** Whether some request got a redirect, which shows that the app is running. */
   readonly isRedirected: boolean
 }
 

@@ -118,7 +118,7 @@ export class AppData {
     const own = CommandLine.homeOr(root)
     const kept = this.#volumes.filter((path) => /^~(?:\/|$)/.test(path))
     if (kept.length === 0 || (env["HOME"] ?? own) !== own) return extended
-    // Before 0.6.0, an app without a sandbox kept such data in the home directory of the node's user.
+    // An app without a sandbox may already have such data in the home directory of the node's user.
     const old = sandbox || own === root
       ? undefined
       : kept.find((path) => path !== "~" && Fs.existsSync(own + path.slice(1)))

@@ -7,6 +7,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import type { Launch } from "../../../contract/Launch.ts"
 import { warningPrefix } from "../../../contract/protocol/LogLines.ts"
 import * as CpuWait from "../../../os/process/CpuWait.ts"
+import * as Bundles from "../../../platform/stored/Bundles.ts"
 import type * as Control from "../channel/Control.ts"
 import * as AbortSignals from "../guest/AbortSignals.ts"
 import type { Handler } from "../guest/Handler.ts"
@@ -26,8 +27,6 @@ export interface Options extends Control.ProcessData {
 /** How long other candidates wait for an app that reads `PORT` to listen on it. */
 const portWaitMs = 3000
 const pollMs = 10
-
-const isLegacy = ({ readsPort, script }: Launch): boolean => readsPort === undefined && script === undefined
 
 const warn = (text: string): void => console.warn(warningPrefix + text)
 
@@ -88,7 +87,7 @@ const findHandler = async (options: Options): Promise<Handler> => {
   }
   const found = new AbortController()
   const waits = [Ports.waitUntilOpen(port, found.signal)]
-  if (!isLegacy(launch)) waits.push(options.finished(found.signal).then(() => undefined))
+  if (!Bundles.usesFirstServer(launch)) waits.push(options.finished(found.signal).then(() => undefined))
   let host: string | undefined
   let deadline: number
   do {
@@ -127,7 +126,7 @@ const describeUnused = (): string | undefined => {
 export const choose = async (options: Options): Promise<Handler> => {
   const { about, launch: { imports, script } } = options
   let handler = await findHandler(options)
-  if (imports === true || isLegacy(options.launch)) return handler
+  if (imports === true || Bundles.usesFirstServer(options.launch)) return handler
   let chosen = ListenInterceptor.hasAssigned() ? ListenInterceptor.first() : undefined
   let warning: string | undefined
   const revisit = async (): Promise<void> => {

@@ -11,12 +11,11 @@
  * Invariants: M5 (every phase has a time limit). */
 import * as OptionDefaults from "../../../contract/options/OptionDefaults.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
+import * as Versions from "../../../platform/stored/Versions.ts"
 import * as Pace from "./Pace.ts"
 
 export type Phase = "waiting" | "responding" | "streaming" | "flushing"
 
-/** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
-const defaultTimeoutMs = 30_000
 /** Added to an app's default timeout, so that a 30-second long poll is answered in time. */
 const longPollSlackMs = 2000
 const defaultIdleMs = OptionDefaults.connections.idleMs
@@ -46,10 +45,9 @@ export interface Rules {
 /** A single instance has no drain time by default, so that its clients are never split across versions. */
 export const rulesOf = ({ limits, options }: Pick<Link.Version, "limits" | "options">, isSingle: boolean): Rules => {
   const { drainMs, idleMs = defaultIdleMs, streams } = options?.connections ?? {}
-  const isDefault = limits.timeoutMs === defaultTimeoutMs && limits.maxTimeoutMs === undefined
+  const isDefault = Versions.limit(limits, "timeoutMs") === "auto"
   const isApp = options?.runtime === "process"
-  // An app's active response outlasts a timeout that was set to the default value.
-  const ofSetTimeout = isApp && limits.timeoutMs === defaultTimeoutMs ? "active" : "none"
+  const ofSetTimeout = Versions.allowsActiveResponse({ limits, options }) ? "active" : "none"
   return {
     timeoutMs: limits.timeoutMs + (isDefault && isApp ? longPollSlackMs : 0),
     streams: streams === true ? "at-once" : !isDefault ? ofSetTimeout : isApp ? "all" : "events",

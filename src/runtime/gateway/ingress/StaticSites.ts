@@ -9,6 +9,7 @@ import type * as Link from "../../../contract/protocol/Link.ts"
 import * as SiteHeaders from "../../../contract/SiteHeaders.ts"
 import * as SiteIndex from "../../../contract/SiteIndex.ts"
 import * as SiteRedirects from "../../../contract/SiteRedirects.ts"
+import * as Bundles from "../../../platform/stored/Bundles.ts"
 import type * as CallError from "../dispatch/CallError.ts"
 import * as CallReport from "../dispatch/CallReport.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
@@ -131,8 +132,7 @@ export class StaticSites {
       // The catalog reports versions whose files are lost. They must not make the live version fail.
       const site = origin && await this.#files.open(origin, arrivedAt).catch(() => undefined)
       if (site && site.files.has(path)) return site
-      // This site was deployed before 0.4.0, so it withdrew the files of all earlier versions.
-      if (site && site.origin.directory === undefined && site.settings === undefined) break
+      if (site && site.origin.directory === undefined && Bundles.withdrawsEarlierFiles(site)) break
     }
     return undefined
   }
@@ -140,8 +140,7 @@ export class StaticSites {
   /** Finds another version of a site that has a file that `live` lacks. */
   #siteWith(request: Request, live: Site, path: string | undefined): Promise<Site | undefined> | undefined {
     if (path === undefined || path.endsWith(".html") || live.files.has(path)) return undefined
-    // Before 0.4.0, a deploy withdrew every file that it left out.
-    const isHashed = live.settings !== undefined && HashedAsset.classify(path) !== undefined
+    const isHashed = !Bundles.withdrawsEarlierFiles(live) && HashedAsset.classify(path) !== undefined
     // During a rollout, a page may refer to any file of the other version.
     const originOf = (manifest: Link.Version) =>
       manifest.options?.static && (isHashed || manifest.version === request.peer?.version) && { manifest }
@@ -241,8 +240,7 @@ export class StaticSites {
     const live = await this.#files.open({ manifest, directory: assets.directory }, arrivedAt).catch(() => undefined)
     if (live?.files.has(path) !== false) return undefined
     const site = await this.#findRecent(request, path, (other) => {
-      // A version that was deployed before 0.4.0 does not name its directory, which is probably the same.
-      const { directory, path: prefix } = other.options?.hashedAssets ?? assets
+      const { directory, path: prefix } = Bundles.hashedAssetsOf(other, assets)
       return other.options?.runtime === "process" && prefix === assets.path && { manifest: other, directory }
     })
     // The app may require authentication, so shared caches must not store the file.

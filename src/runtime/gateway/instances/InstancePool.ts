@@ -7,6 +7,7 @@
  * `Owner`). */
 import type * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
+import * as Versions from "../../../platform/stored/Versions.ts"
 import { Balancer, type Options as BalancerOptions } from "../dispatch/Balancer.ts"
 import type * as DispatchState from "../dispatch/DispatchState.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
@@ -25,8 +26,6 @@ const busyMs = 500
 const restingUtilization = 0.25
 /** A resting pool is still visited this often, because a group's member can be busy without calls. */
 const maxRestMs = 10_000
-/** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
-const defaultIdleMs = 300_000
 
 export type Peers =
   & BalancerOptions
@@ -159,7 +158,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
 
   /** Whether the deploy left it to the node to decide when an instance runs. */
   get hasDefaultIdle(): boolean {
-    return this.manifest.limits.idleMs === defaultIdleMs && this.manifest.limits.maxIdleMs === undefined
+    return Versions.limit(this.manifest.limits, "idleMs") === "auto"
   }
 
   /** Whether the version's last instance may outlive the idle timeout. */

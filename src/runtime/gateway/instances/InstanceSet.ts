@@ -5,8 +5,8 @@ import { availableParallelism } from "node:os"
 import type { ControlLink } from "../../../contract/LinkApi.ts"
 import * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
-import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as Clock from "../../../os/Clock.ts"
+import * as Versions from "../../../platform/stored/Versions.ts"
 import type { Stage } from "../dispatch/FunctionIndex.ts"
 import { workMs } from "./IdlePolicy.ts"
 import * as InstancePolicy from "./InstancePolicy.ts"
@@ -112,14 +112,12 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     this.manifest = manifest
     this.#owner = owner
     this.usage = owner.eviction.usageOf(manifest.name)
-    this.isSingle = manifest.options?.singleInstance === true || Volume.isExclusive(manifest)
+    this.isSingle = manifest.options?.singleInstance === true || Versions.isExclusive(manifest)
     this.isPinned = this.isSingle || manifest.options?.volumes !== undefined
 
-    const { instances } = manifest.limits
-    const maxInstances = this.isSingle ? 1 : manifest.limits.maxInstances
-    const usefulInstances = instances === Volume.defaultInstances ? cores : instances
-    this.scaleLimit = maxInstances ?? usefulInstances
-    this.limit = maxInstances ?? Math.max(instances, this.scaleLimit)
+    const instances = this.isSingle ? 1 : Versions.limit(manifest.limits, "instances")
+    this.scaleLimit = instances === "auto" ? cores : instances
+    this.limit = instances === "auto" ? Math.max(manifest.limits.instances, cores) : instances
   }
 
   abstract readonly isBound: boolean

@@ -7,6 +7,7 @@
  * Invariants: M5 (each scaling step is bounded, and no step is taken while an instance is starting). */
 import type { Limits } from "../../../contract/Manifest.ts"
 import { hash } from "../../../library/swim/TextHash.ts"
+import * as Versions from "../../../platform/stored/Versions.ts"
 
 /** A pool may grow when its utilization exceeds this value. */
 const highUtilization = 0.7
@@ -31,8 +32,6 @@ export const maxQueue = 512
  * which says nothing about a function's capacity, so only `maxCatchUpQueue` and their timeouts limit them. */
 export const catchUpMs = 30_000
 export const maxCatchUpQueue = 4096
-/** Duplicates a value in `Manifest.defaults`, because importing `Manifest` would slow down this thread's startup. */
-const defaultConcurrency = 100
 const waitingConcurrency = 1000
 
 /** The load of one version on one node. */
@@ -103,8 +102,7 @@ const clamp = (value: number, min: number, max: number): number => Math.max(min,
 export const queueTargetMs = (costMs: number): number => Math.max(500, 10 * costMs)
 
 /** Whether the deploy left it to the node to decide how many calls an instance takes. */
-export const hasDefaultConcurrency = ({ concurrency, maxConcurrency }: Limits): boolean =>
-  concurrency === defaultConcurrency && maxConcurrency === undefined
+export const hasDefaultConcurrency = (limits: Limits): boolean => Versions.limit(limits, "concurrency") === "auto"
 
 /** Returns how many calls an instance may have in flight. More copies of an app that mostly waits for I/O would only
  * use more memory, so its default limit is raised. `busy` is the instances' recent event loop utilization. */

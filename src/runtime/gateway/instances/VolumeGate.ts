@@ -11,6 +11,7 @@ import type * as Link from "../../../contract/protocol/Link.ts"
 import * as Twins from "../../../contract/protocol/Twins.ts"
 import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as Clock from "../../../os/Clock.ts"
+import * as Versions from "../../../platform/stored/Versions.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { CallLifecycle } from "../dispatch/CallLifecycle.ts"
 import { Cutover, type Options as CutoverOptions } from "./Cutover.ts"
@@ -61,7 +62,7 @@ export class VolumeGate {
 
   /** Whether a version must not run now, because another one is live or is being deployed. */
   isDisplaced(manifest: Link.Version): boolean {
-    if (!Volume.isExclusive(manifest)) return false
+    if (!Versions.isExclusive(manifest)) return false
     const live = this.#lifecycle.functions.entries.get(manifest.name)?.live?.version
     const checked = this.#poolsOf(manifest.name)
       .filter((pool) => pool.manifest.version !== live && pool.isHeld(this.#options.now()))
@@ -94,7 +95,7 @@ export class VolumeGate {
     const isAlone = kind === "release" && this.locations.get(name)?.stopsForRelease === true
     const started = this.#inTurn(state, async () => {
       if (isAlone) await this.#cutOver(manifest, () => true)
-      if (kind === "instance" && Volume.isExclusive(manifest)) {
+      if (kind === "instance" && Versions.isExclusive(manifest)) {
         if (this.isDisplaced(manifest)) throw refuse(`another version of ${name} is using the volume`)
         for (const pool of this.#poolsOf(name)) if (pool.manifest.version !== manifest.version) pool.endCheck()
         await this.#cutOver(manifest, (user) => "isIdle" in user, () => this.isDisplaced(manifest))

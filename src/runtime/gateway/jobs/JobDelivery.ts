@@ -178,7 +178,7 @@ export class JobDelivery {
     const { dispatcher } = this.#options
     const { counted, delivery: { attempt, job }, manifest, request } = resolved
     const { callback, client, origin, ref, url, versionKey } = request
-    // A node on 0.3.0 may have stored a reserved header in another spelling.
+    // A stored job may have a reserved header in another spelling.
     const stored = request.headers.filter(([name]) => !Headers.isAlias(name.toLowerCase()))
     const headers = HeaderBlock.fromPairs([...stored, [JobHeaders.attempt, String(attempt)]])
     const base = Target.prefix + Target.format(job.function, ref)

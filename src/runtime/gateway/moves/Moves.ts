@@ -106,9 +106,7 @@ export class Moves {
     this.#departures.delete(version)
     // Calls that arrive during the start go to the old instance at once.
     if (reason === "handover" || reason === "balance") RouteCache.add(routes, version, from, now())
-    // A node on 0.7.0 does not say, but it keeps an instance past its idle timeout only if that is dormant.
-    const { idleMs, isDormant = reason !== "restore" && idleMs >= request.manifest.limits.idleMs } = request.history
-    return this.warmer.warm({ ...request, history: { ...request.history, isDormant }, from: from.id })
+    return this.warmer.warm({ ...request, from: from.id })
   }
 
   async move(move: Warm.Move): Promise<Warm.Outcome> {

@@ -7,9 +7,9 @@
  * Invariants: F3 (replacing an instance drops no call), M5 (one entry per version in the catalog, and a limited
  * number of retries). */
 import type * as Link from "../../../contract/protocol/Link.ts"
-import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as Warm from "../../../contract/protocol/Warm.ts"
 import * as Clock from "../../../os/Clock.ts"
+import * as Versions from "../../../platform/stored/Versions.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 import type { Slot } from "../instances/Slot.ts"
@@ -110,7 +110,7 @@ export class Rotations {
     const serving = old.filter(({ use }) => use === "outdated")
     retire(pool, surplus)
     // `VolumeGate` withdraws the user of a volume when its successor begins to start, as soon as that holds up no visitor.
-    const isExclusive = Volume.isExclusive(manifest)
+    const isExclusive = Versions.isExclusive(manifest)
     if (serving.length > 0 && (isExclusive || (pool.isSingle && !isGradual))) {
       void pool.start({ reason: "replacement" })
       if (isExclusive) setTimer(manifest.limits.timeoutMs, () => retire(pool, serving), { ref: false })

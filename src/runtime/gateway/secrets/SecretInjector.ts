@@ -51,7 +51,7 @@ export interface Options {
 
 const referencesOf = ({ options }: Link.Version) => Object.entries(options?.secrets ?? {})
 
-/** A function keeps its own variable with the name of the client's, which releases before 0.11.0 left to it. */
+/** A function keeps its own variable with the name of the client's, because a deployed one may depend on it. */
 const toVariables = ({ env }: Link.Version, secrets: Environment, pass: Pass | undefined): Environment => {
   const own = secrets[KvNames.clientVariable] ?? env[KvNames.clientVariable]
   return { ...secrets, ...pass?.env, ...own !== undefined && { [KvNames.clientVariable]: own } }

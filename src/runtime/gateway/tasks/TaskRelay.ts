@@ -8,9 +8,9 @@ import type { GatewayApi } from "../../../contract/LinkApi.ts"
 import * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
 import * as TaskLink from "../../../contract/protocol/TaskLink.ts"
-import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as Stability from "../../../contract/Stability.ts"
 import type * as Channel from "../../../os/Channel.ts"
+import * as Versions from "../../../platform/stored/Versions.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import { isInterrupted, previewEnv } from "../instances/InstanceStart.ts"
@@ -144,7 +144,7 @@ export class TaskRelay {
   async #isStable(pool: Pool): Promise<boolean> {
     const { manifest } = pool
     const stableMs = Stability.instanceMs(manifest.options)
-    if (stableMs === 0 || Volume.isExclusive(manifest)) return true
+    if (stableMs === 0 || Versions.isExclusive(manifest)) return true
     const { local } = this.#dispatcher
     const instance = await pool.startTrial().catch((error: Error) => {
       const { name, version } = manifest

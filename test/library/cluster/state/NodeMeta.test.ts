@@ -12,7 +12,7 @@ const meta: NodeMeta.NodeMeta = {
   release: "1.2.3",
   eligible: true,
   tags: { zone: "a" },
-  files: true,
+ 
   level: 1
 }
 
@@ -24,14 +24,14 @@ describe("NodeMeta", () => {
   })
 
   const json = (value: unknown) => new TextEncoder().encode(JSON.stringify(value))
-  const { files: _, level: __, ...plain } = meta
+  const { level: _, ...plain } = meta
 
   it("carries every level even when tags fill the last byte", () => {
     const full = { ...plain, tags: { zone: "a".repeat(1 + NodeMeta.maxBytes - json(plain).length) } }
     for (let level = 1; level <= 120; level++) {
       const bytes = NodeMeta.encode({ ...full, level }) ?? assert.fail()
       assert.lengthOf(bytes, NodeMeta.maxBytes)
-      assert.deepStrictEqual(NodeMeta.decode(bytes), { ...full, files: true, level })
+      assert.deepStrictEqual(NodeMeta.decode(bytes), { ...full, level })
     }
   })
 

@@ -73,10 +73,7 @@ describe("CoreChecks", () => {
     })
   })
 
-  it("name another node whose disk is full or whose network drops full-size packets", () => {
-    assert.deepStrictEqual([0, 1e10].flatMap(CoreChecks.diskProblemsOf).map(({ message }) => message), [
-      "only 0 MiB free"
-    ])
+  it("name another node whose network drops full-size packets", () => {
     only("packet size", /^a: .* to or from c are/, { peers: [peer("b"), peer("c", { dropsFullPackets: true })] })
     only("streams", /c/, { peers: [peer("c", { dropsFullPackets: true, silent: "no response" })] })
   })

@@ -39,7 +39,6 @@ describe("Timetable", () => {
     "reads the days of the week %s as %s",
     (days, expected) => {
       expect([...parse(`0 9 * * ${days}`).cron.weekdays].join()).toBe(expected)
-      expect(Timetable.isExtended(`0 9 * * ${days}`)).toBe(expected !== "0")
     }
   )
 

@@ -50,7 +50,6 @@ export const of = Effect.fnUntraced(function*(source: ReleaseSource["Service"]) 
     nodes: Effect.succeed([]),
     numbersOf: () => Effect.succeed(CanaryAnalysis.none),
     idleWait: Effect.succeed(() => Effect.sleep("1 second")),
-    veto: Effect.succeed(() => undefined),
     answers: () => Effect.succeed(true)
   }
   const pauseMs: typeof source.pauseMs = (looked) => {

@@ -121,7 +121,8 @@ const mutants: ReadonlyArray<readonly [original: string, replacement: string, vi
 
 const seeds = [1, 2, 3, 4, 5]
 const file = new URL("../../../../src/runtime/gateway/instances/ScalingPolicy.ts", import.meta.url)
-const source = stripTypeScriptTypes(Fs.readFileSync(file, "utf8")).replace(/^import .*$/m, "")
+const source = stripTypeScriptTypes(Fs.readFileSync(file, "utf8"))
+  .replace(/(?<=from ")\.[^"]+/g, (path) => new URL(path, file).href)
 
 describe("ScalingPolicy", () => {
   for (const [name, check] of Object.entries(properties)) {
