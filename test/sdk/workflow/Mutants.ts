@@ -14,7 +14,7 @@ export const all: ReadonlyArray<Mutant> = [
   mutant(
     "outage-kills-job",
     "an outage of two days",
-    "jobs/JobPolicy",
+    "../../platform/jobs/JobPolicy",
     `: { _tag: "Shed", delayMs }\n}\n\n/** Whether`,
     `: { _tag: "Dead", message }\n}\n\n/** Whether`
   ),

@@ -103,14 +103,16 @@ export const steps = {
     yield* check()
     return false
   }),
-  /** A member starts several writes to each key without waiting, some with a lifetime. */
+  /** A member starts several writes to each key without waiting. Some have a lifetime, and some are so large that they
+   * travel in a batch of their own. */
   "call-order": Effect.fnUntraced(function*(shop, master) {
     const name = pick(shop, all(shop))
     const keys = Array.from({ length: 4 }, () => `brief ${++shop.load.last}`)
     const last = new Map<string, number | undefined>()
     const writes = Array.from({ length: 20 }, (_, n) => {
       const key = pick(shop, keys)
-      const write = [set(key, { n }), setBriefly(key, n, 60_000)][shop.below(3)]
+      const large = set(key, { n, padding: "x".repeat(5000) })
+      const write = [set(key, { n }), setBriefly(key, n, 60_000), large][shop.below(4)]
       last.set(key, write && n)
       return write ?? remove(key)
     })
