@@ -72,7 +72,7 @@ describe("a binding's watches", () => {
   it("explain that they need the node's client", async () => {
     await using world = await KvWorld.make()
     const kv = Kv.open("KV", { ...world.env, SHOAL_KV_CLIENT: undefined })
-    await expect(kv.watch("key").next()).rejects.toThrow(/Shoal 0.11.0, and its variable SHOAL_KV_CLIENT/)
+    await expect(kv.watch("key").next()).rejects.toThrow(/need the node's variable SHOAL_KV_CLIENT/)
     await expect(Kv.open("KV", {}).watch("key").next()).rejects.toMatchObject({ code: "unbound" })
   })
 })
