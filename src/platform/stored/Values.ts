@@ -13,7 +13,7 @@ interface UpgradeRecord {
 
 /** Closes an upgrade from a release that cannot run any more. The cluster has been stopped and installed anew since.
  *
- * If the upgrade would keep the nodes on such a release, it is forgotten with its failure. That includes the attempt
+ * If the upgrade would keep the nodes on such a release, it is forgotten with its offer and failure. That includes the attempt
  * which this release declined. Otherwise, it becomes final. */
 export const closeUpgrade = <A extends UpgradeRecord>(record: A): A => {
   const { failed, upgrade } = record
@@ -24,7 +24,7 @@ export const closeUpgrade = <A extends UpgradeRecord>(record: A): A => {
     return Floor.isTooOld(from) ? { ...record, upgrade: { ...upgrade, final: true } } : record
   }
   const closed = { ...record, failed: failed.filter(({ digest }) => digest !== upgrade.program.digest) }
-  Reflect.deleteProperty(closed, "upgrade")
+  for (const field of ["upgrade", "found"]) Reflect.deleteProperty(closed, field)
   return closed
 }
 
