@@ -27,7 +27,7 @@ const sideOf = async (project: Project) => {
   const library = await project.import("effect/rpc/RpcSerialization") as typeof RpcSerialization
   const { serializations } = await project.importOwn("peers/Peers.js") as typeof Peers
   const serialization = runSync(provide(library.RpcSerialization, library.layerSchemaBinary()))
-  return { names: runSync(serializations).flatMap(({ names }) => names), parser: serialization.makeUnsafe() }
+  return { names: runSync(serializations).map(({ name }) => name), parser: serialization.makeUnsafe() }
 }
 
 export const compare = async (one: Project, other: Project): Promise<void> => {

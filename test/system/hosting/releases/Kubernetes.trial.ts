@@ -65,7 +65,7 @@ describe("a cluster on Kubernetes that finds a newer release", () => {
     await trial.whole(pods)
 
     await trial.calling(async () => {
-      await trial.shoal("release", "retry")
+      await trial.shoal("upgrade", "retry")
       await waitUntil("the first pod of the next release", async () => await pods() > 3)
       const members: ReadonlyArray<Member> = JSON.parse(await trial.shoal("members", "--json"))
       const address = members.find(({ role }) => role === "master")?.address.split(":", 1)[0]

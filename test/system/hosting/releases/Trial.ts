@@ -77,7 +77,7 @@ export class Trial {
       const members: ReadonlyArray<{ readonly status: string }> = JSON.parse(await this.shoal("members", "--json"))
       const running = await count()
       if (running === 3 && members.filter(({ status }) => status === "alive").length === 3) return true
-      throw new Error(`${running} are running\n${await this.shoal("members")}${await this.shoal("release", "status")}`)
+      throw new Error(`${running} are running\n${await this.shoal("members")}${await this.shoal("upgrade", "status")}`)
     })
   }
 
@@ -131,7 +131,7 @@ export class Trial {
   async settled(version: string): Promise<ReleaseStatus> {
     for (let last = "";;) {
       const found = await poll(`every node to run ${version}`, async () => {
-        const status: ReleaseStatus = JSON.parse(await this.shoal("release", "status", "--json"))
+        const status: ReleaseStatus = JSON.parse(await this.shoal("upgrade", "status", "--json"))
         const { found, problem, release, running } = status
         const seen = JSON.stringify({ running, found, problem, steps: release?.steps.map(({ text }) => text) })
         const isThere = release?.phase === "over" && release.to === version && running === version
@@ -147,14 +147,14 @@ export class Trial {
   async forth(offer: () => Promise<void>): Promise<void> {
     await this.underCalls(async () => {
       await offer()
-      await this.shoal("release", "apply", Images.versions.next).catch(() => "it has begun by itself")
+      await this.shoal("upgrade", "apply", Images.versions.next).catch(() => "it has begun by itself")
       await this.settled(Images.versions.next)
     })
   }
 
   async back(): Promise<void> {
     await this.underCalls(async () => {
-      await this.shoal("release", "abort")
+      await this.shoal("upgrade", "abort")
       await this.settled(Images.versions.first)
     })
   }
