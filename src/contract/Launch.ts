@@ -6,7 +6,7 @@
 export const fileName = ".shoal-launch.json"
 
 /** A worker has no launch file. This comment in its bundle says that the project had no start script to run, as opposed
- * to one that a release before 0.4.0 ignored. */
+ * to one that its deploy ignored. */
 export const inferredMark = "//# shoalStart=inferred\n"
 
 export interface Launch {

@@ -8,6 +8,8 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { freePort } from "../system/hosting/Calls.ts"
 import { waitUntil } from "../tools/Waiting.ts"
 import * as Example from "./Example.ts"
+import * as Stalls from "./Stalls.ts"
+import type { Period } from "./Stalls.ts"
 
 interface Member {
   readonly name: string
@@ -18,7 +20,6 @@ interface Member {
 }
 
 const limit = 20
-const stallMeter = new URL("StallMeterMain.ts", import.meta.url)
 
 const call = async ({ inFlight, port }: Member, method: string, path: string) => {
   const response = fetch(`http://127.0.0.1:${port}${path}`, { method, headers: { connection: "close" } })
@@ -26,16 +27,6 @@ const call = async ({ inFlight, port }: Member, method: string, path: string) =>
   inFlight.add(response)
   return await response.finally(() => inFlight.delete(response))
 }
-
-/** In milliseconds since the epoch. */
-type Period = Readonly<Record<"start" | "end", number>>
-
-/** How long a takeover can fail updates after the stall that caused it. */
-const takeoverMs = 2000
-
-/** A master that the machine stalls for a second is replaced as if it had crashed, which fails the updates in flight. */
-const follows = (request: Period) => (stall: Period): boolean =>
-  request.end >= stall.start && request.start <= stall.end + takeoverMs
 
 it("the quota service holds its limit and its lease through a rolling deploy", async ({ onTestFinished }) => {
   const file = Path.join(Example.directory(), "layers/quota.ts")
@@ -57,18 +48,14 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
       LIMIT: String(limit),
       WINDOW: "1 day"
     }
-    member.child = spawn(process.execPath, [`--import=${stallMeter}`, file], {
+    member.child = spawn(process.execPath, [`--import=${Stalls.meter}`, file], {
       env,
       stdio: ["ignore", "pipe", "inherit"]
     })
     member.child.stdout?.on("data", (text) => log += `${member.name}: ${text}`)
     await waitUntil(`${member.name} is ready`, async () => (await call(member, "GET", "/ready")).status === 200)
     // A member that is still loading is not the master, so its stalls excuse nothing.
-    member.child.stdout?.on("data", (text) => {
-      for (const [, start, end] of String(text).matchAll(/stall (\d+) (\d+)/g)) {
-        stalls.push({ start: Number(start), end: Number(end) })
-      }
-    })
+    member.child.stdout?.on("data", (text) => stalls.push(...Stalls.parse(String(text))))
     serving.add(member)
   }
   let isRunning = true
@@ -85,9 +72,8 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
   let turn = 0
   const next = () => [...serving][turn++ % serving.size] ?? assert.fail("no member is serving")
   const send = async (method: string, path: string) => {
-    const start = Date.now()
-    const response = await call(next(), method, path)
-    if (response.status === 503) unavailable.push({ start, end: Date.now() })
+    const [response, period] = await Stalls.during(() => call(next(), method, path))
+    if (response.status === 503) unavailable.push(period)
     return response
   }
   const search = async (user: number) => {
@@ -123,7 +109,7 @@ it("the quota service holds its limit and its lease through a rolling deploy", a
   while (searches % limit !== 0) await searchOnce()
   for (const user of statuses.keys()) await search(user)
   assert.deepStrictEqual(
-    unavailable.filter((request) => !stalls.some(follows(request))),
+    unavailable.filter((request) => !stalls.some(Stalls.follows(request))),
     [],
     `503 without a stall\n${log}`
   )

@@ -19,8 +19,6 @@ export interface Member {
   readonly status: "alive" | "suspect" | "dead" | "left"
   readonly data: string | undefined
   readonly release?: string | undefined
-  /** The feature level that the member announces. */
-  readonly level?: number | undefined
   /** When the member started, by its own clock. */
   readonly startedAt?: number | undefined
 }

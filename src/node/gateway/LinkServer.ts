@@ -59,7 +59,6 @@ const toView = (view: ClusterView): GatewayApi["view"]["input"] => ({
     status,
     data: meta?.data,
     release: meta?.release,
-    level: meta?.level,
     startedAt
   }))
 })

@@ -1,11 +1,11 @@
 /** Decides whether the cluster may use a feature level. Every node must support the level. In addition, a rollback to a
  * release that lacks the level must no longer be possible. PURE. */
-import * as Floor from "../../library/cluster/state/Floor.ts"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import * as Floor from "../../library/cluster/state/Floor.ts"
 import * as CatalogState from "./CatalogState.ts"
 import * as Kind from "./Kind.ts"
 

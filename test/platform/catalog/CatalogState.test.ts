@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Manifest from "../../../src/contract/Manifest.ts"
+import * as HybridClock from "../../../src/library/cluster/state/HybridClock.ts"
 import * as Aliases from "../../../src/platform/catalog/Aliases.ts"
 import * as CatalogState from "../../../src/platform/catalog/CatalogState.ts"
 import * as Changes from "../../../src/platform/catalog/Changes.ts"
@@ -224,11 +225,13 @@ describe("a catalog's state", () => {
 
   it("stamps the next write above everything it has seen", () => {
     const state = CatalogState.make()
-    assert.deepStrictEqual(CatalogState.nextStamp(state, { epoch: 1, master: "a", above: 0 }), stamp(1, 1))
+    const at = HybridClock.sequenceAt
+    const next = (now: number, above = 0) => CatalogState.nextStamp(state, { epoch: 2, master: "b", above, now })
+    assert.deepStrictEqual(next(5), stamp(2, at(5), "b"))
     CatalogState.apply(state, named("a", 7))
-    CatalogState.apply(state, CatalogState.abortMarker(name, stamp(1, 9)))
-    assert.deepStrictEqual(CatalogState.nextStamp(state, { epoch: 2, master: "b", above: 0 }), stamp(2, 10, "b"))
-    assert.deepStrictEqual(CatalogState.nextStamp(state, { epoch: 2, master: "b", above: 12 }), stamp(2, 13, "b"))
+    CatalogState.apply(state, CatalogState.abortMarker(name, stamp(1, at(9))))
+    assert.deepStrictEqual(next(5), stamp(2, at(10), "b"))
+    assert.deepStrictEqual(next(5, at(12)), stamp(2, at(13), "b"))
   })
 
   it("counts callable functions and referenced bundles", () => {

@@ -49,7 +49,9 @@ class Replica {
 
   /** Without `now`, writes a plain counter, as in the oldest stored records. */
   private write(now: number | undefined, build: (fresh: Stamp.Stamp) => FunctionRecord): void {
-    this.learn(build(CatalogState.nextStamp(this.state, { epoch: this.epoch, master: this.master, above: 0, now })))
+    const { epoch, master, state } = this
+    const counted = { epoch, master, sequence: (state.highest?.sequence ?? 0) + 1 }
+    this.learn(build(now === undefined ? counted : CatalogState.nextStamp(state, { epoch, master, above: 0, now })))
   }
 
   deploy(n: number, now: number | undefined, alias = "live", asOf?: number): void {
@@ -137,7 +139,6 @@ describe("concurrent deploys", () => {
       assert.deepStrictEqual([old.live, old.lost], [2, [1]])
     }
   })
-
 })
 
 describe("a removal", () => {

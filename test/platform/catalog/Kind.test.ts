@@ -198,10 +198,10 @@ describe("the disk", () => {
     Effect.gen(function*() {
       const files = new Map<string, Uint8Array>()
       const recordStore = yield* RecordStore.open(Store.makeMemory(files), new Map([["counter", counter]]))
-      const stamp = recordStore.nextStamp(1, "a")
+      const stamp = recordStore.nextStamp(1, "a", 0)
       const text = counter.encode({ count: 1, by: "a" })
       yield* recordStore.prepare(
-        CatalogState.valueChange("counter", name, { stamp: recordStore.nextStamp(1, "b"), text })
+        CatalogState.valueChange("counter", name, { stamp: recordStore.nextStamp(1, "b", 0), text })
       )
       yield* recordStore.commit(CatalogState.valueChange("counter", name, { stamp, text }))
       assert.deepStrictEqual([...files.keys()].filter((path) => /^(records|prepared)\//.test(path)), [])

@@ -127,7 +127,6 @@ describe("a rollout", () => {
     const record = Option.getOrThrow(cluster.get(cluster.catalog("a").describe("hello")))
     for (const version of [first, next]) assert.isDefined(CatalogState.manifestOf(record, version))
   })
-
 })
 
 describe("an automatic promotion on an isolated node", () => {

@@ -101,7 +101,7 @@ const addNode = async (
   const { bootId, clients, handler, id, isRestart, network, telemetry, tuning } = options
   const executor = new Fakes.FakeExecutor(id, handler)
   const log: Node["log"] = []
-  const member: Link.Member = { id, bootId, status: "alive", data: undefined, level: FeatureLevel.current }
+  const member: Link.Member = { id, bootId, status: "alive", data: undefined }
   const control = new Fakes.FakeControl(cluster, member, network?.clock)
   if (network !== undefined) options.prepare?.(executor, network.clock)
   const gateway = await Gateway.makeGateway({

@@ -70,8 +70,9 @@ const bugs: ReadonlyArray<Bug> = [
   {
     name: "ports-reused-after-reboot",
     file: "src/platform/upgrade/drivers/Processes.ts",
-    original: "home.ports === undefined && name === home.name",
-    replacement: "name === home.name",
+    original: "  if (advertise !== undefined && advertise.port !== bind.port) {",
+    replacement:
+      "  if (name === home.name) return settings\n  if (advertise !== undefined && advertise.port !== bind.port) {",
     violates: "upgradable",
     only: "real"
   },
@@ -85,9 +86,9 @@ const bugs: ReadonlyArray<Bug> = [
   },
   {
     name: "higher-epoch-wins",
-    file: "src/platform/catalog/CatalogWriter.ts",
-    original: "= usesClock(",
-    replacement: "= false && usesClock(",
+    file: "src/platform/catalog/CatalogState.ts",
+    original: "sequence: Stamp.advance({ latest, now })",
+    replacement: "sequence: latest + 1",
     violates: "converged",
     only: "routine"
   },

@@ -158,14 +158,14 @@ export class WarmCluster implements AsyncDisposable {
   }
 
   #viewOf(self: string, bootId: number): ClusterView {
-    const members = this.state.members.map(({ level = 0, release = "", startedAt = 0, status, ...member }) => ({
+    const members = this.state.members.map(({ release = "", startedAt = 0, status, ...member }) => ({
       ...runOf(member.id, member.bootId),
       status,
       startedAt,
       role: undefined,
       incarnation: 0 as Member.Incarnation,
       address: { host: "", port: 0 },
-      meta: { level, release, eligible: true, http: "", rpc: "", data: "", tags: {} }
+      meta: { level: FeatureLevel.current, release, eligible: true, http: "", rpc: "", data: "", tags: {} }
     }))
     const own = runOf(self, bootId)
     return {
@@ -184,7 +184,7 @@ export class WarmCluster implements AsyncDisposable {
     const { apps, functions, totalMb = 850 } = this.#options
     const bootId = ++this.#boots
     const host = `${id} ${bootId}`
-    const member: Link.Member = { id, bootId, status: "alive", data: undefined, level: FeatureLevel.current, release }
+    const member: Link.Member = { id, bootId, status: "alive", data: undefined, release }
     const names = new Map(functions.map(({ name, version }) => [version, name]))
     const respond: Fakes.Handler = (_, stream, instance) =>
       Fakes.reply(stream, names.get(instance.version) ?? "", {
@@ -207,7 +207,7 @@ export class WarmCluster implements AsyncDisposable {
       executor,
       link: control.gateway,
       sealingKeys: { onSealingKey: (add) => add(keyId, sealingKey) },
-      log: ({ level, message }) => void (level === "info" || this.warnings.push(message))
+      log: ({ level: FeatureLevel.current, message }) => void (level === "info" || this.warnings.push(message))
     })
     const connection = this.#connect(control)
     const scope = Scope.makeUnsafe()

@@ -12,7 +12,7 @@ const meta: NodeMeta.NodeMeta = {
   release: "1.2.3",
   eligible: true,
   tags: { zone: "a" },
- 
+
   level: 1
 }
 
