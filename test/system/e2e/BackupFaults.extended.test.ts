@@ -97,7 +97,8 @@ it("prunes and restores what the previous release stored, before an upgrade and 
     const restored = await site.run(`restore ${site.disk} ${site.passphrase} --dry-run`)
     expect(restored).not.toContain("warning")
     expect(restored).toContain(newest)
-    expect(await site.run("offsite run")).not.toContain("warning")
+    // A restart holds earlier backups in case the machine is a clone, so this takes the next one by adopting them.
+    await site.run("offsite enable --adopt")
     expect(site.backups()).toEqual([newest, expect.any(String)])
   }
 })

@@ -19,13 +19,13 @@ const site = {
   ".env": "A=1"
 }
 
-/** Leaves out the examples that need another server. */
+/** Leaves out the examples that need another server, and the workflows, which `test/compat` runs. */
 const writeFunctions = (shoal: string, to: string): void => {
   Fs.cpSync(Path.join(shoal, "examples/functions"), to, { recursive: true })
   write(Path.join(to, "site"), site)
   for (const page of Fs.globSync(`${shoal}/docs/**/*.md`)) {
     const blocks = blocksOf(page).filter(({ code }) =>
-      /^export default/m.test(code) && !/from "(?:pg|\.|@)|env\.DB/.test(code)
+      /^export default/m.test(code) && !/from "(?:pg|\.|@)|env\.DB|layerWorkflows/.test(code)
     )
     for (const [index, { code, language }] of blocks.entries()) {
       const settings = JSON.stringify({
