@@ -2,7 +2,6 @@
 import * as Http from "node:http"
 import * as Net from "node:net"
 import type * as Link from "../../../src/contract/protocol/Link.ts"
-import * as FeatureLevel from "../../../src/library/cluster/state/FeatureLevel.ts"
 import * as Gateway from "../../../src/runtime/gateway/Gateway.ts"
 import type { Log } from "../../../src/runtime/gateway/Log.ts"
 import * as SimulatedClock from "../../tools/SimulatedClock.ts"

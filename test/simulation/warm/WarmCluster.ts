@@ -207,7 +207,7 @@ export class WarmCluster implements AsyncDisposable {
       executor,
       link: control.gateway,
       sealingKeys: { onSealingKey: (add) => add(keyId, sealingKey) },
-      log: ({ level: FeatureLevel.current, message }) => void (level === "info" || this.warnings.push(message))
+      log: ({ level, message }) => void (level === "info" || this.warnings.push(message))
     })
     const connection = this.#connect(control)
     const scope = Scope.makeUnsafe()
