@@ -10,7 +10,7 @@ import * as QueueRecord from "../platform/jobs/QueueRecord.ts"
 import * as ScheduleRecord from "../platform/jobs/schedule/ScheduleRecord.ts"
 import * as KvEngine from "../platform/kv/engine/EngineRecord.ts"
 import * as KvLayout from "../platform/kv/Layout.ts"
-import * as KvTiebreaker from "../platform/kv/Tiebreaker.ts"
+import * as KvOldMaster from "../platform/kv/OldMaster.ts"
 import * as Maintenance from "../platform/placement/Maintenance.ts"
 import * as ProjectRecord from "../platform/projects/ProjectRecord.ts"
 import * as RolloutRecord from "../platform/rollout/RolloutRecord.ts"
@@ -41,7 +41,7 @@ export const all: ReadonlyArray<Kind.Known> = [
   DomainRecord.kind,
   KvEngine.kind,
   KvLayout.kind,
-  KvTiebreaker.kind,
+  KvOldMaster.kind,
   Lineage.kind,
   Maintenance.kind,
   OrderRecord.kind,

@@ -108,7 +108,7 @@ export const layerScheduled = <X, E, R>(
   })
 
 /** Provides Effect's `WorkflowEngine`, with its executions in a key-value binding. The function needs
- * `"transactions": true`, and Effect 4.2.2 or later. In a host app or a test, provide `layerAs` to start and signal the
+ * transactions, and Effect 4.2.2 or later. In a host app or a test, provide `layerAs` to start and signal the
  * workflows of that function.
  *
  * @example

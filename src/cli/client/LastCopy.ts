@@ -15,4 +15,12 @@ export const find = Effect.fnUntraced(function*(server: URL) {
   return engine.name === "embedded" ? needed.map(({ node }) => node) : []
 }, Effect.catchIf(({ answer }) => answer !== undefined && answer["reason"] !== "unavailable", () => Effect.succeed([])))
 
+/** Returns the node that a store with two holders stops without. It only adds to a message, so it gives up on any error. */
+export const findTiebreaker = Effect.fnUntraced(function*(server: URL) {
+  const { tiebreaker } = yield* AdminClient.call(server, "GET /system/kv", { reads: Status, timeout })
+  if (typeof tiebreaker !== "string") return undefined
+  const engine = yield* AdminClient.call(server, "GET /system/kv/engine", { reads: Engine, timeout })
+  return engine.name === "embedded" ? tiebreaker : undefined
+}, Effect.orElseSucceed(() => undefined))
+
 export const describe = (node: string): string => `${node} has the last copy of the key-value store`

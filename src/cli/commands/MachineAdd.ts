@@ -10,9 +10,10 @@ import type { Cipher } from "../../library/membership/Cipher.ts"
 import * as ClusterKey from "../../library/membership/ClusterKey.ts"
 import * as Endpoint from "../../library/settings/Endpoint.ts"
 import { pluralize } from "../../os/text/Phrase.ts"
-import * as Tiebreaker from "../../platform/kv/Tiebreaker.ts"
+import * as Advice from "../../platform/kv/Advice.ts"
 import * as Contexts from "../client/Contexts.ts"
 import * as KeyToken from "../client/KeyToken.ts"
+import * as LastCopy from "../client/LastCopy.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as KeyOption from "../input/KeyOption.ts"
 import * as Archives from "../machine/Archives.ts"
@@ -290,7 +291,8 @@ const record = Effect.fnUntraced(function*(
   yield* Contexts.saveMachines(fleet.login, () => machines, {
     use: login.context === undefined || flags.context === undefined
   })
-  return alive.length
+  const tiebreaker = alive.length === 2 ? yield* cluster.authorized(LastCopy.findTiebreaker(cluster.url)) : undefined
+  return { members: alive.length, tiebreaker }
 })
 
 export const add = Effect.fn("MachineAdd.add")(
@@ -325,7 +327,8 @@ export const add = Effect.fn("MachineAdd.add")(
     }
     for (const [label, work] of steps) yield* Cluster.step(flags, label, work)
     const { keyFile, token } = yield* authorize(found, change)
-    const members = yield* Cluster.step(flags, "verify the node", Effect.tap(record(found, prepared, token), tell))
+    const verifying = Effect.tap(record(found, prepared, token), tell)
+    const { members, tiebreaker } = yield* Cluster.step(flags, "verify the node", verifying)
     const cli = (yield* Session).version
     const readiness = restarts ? "ready" : "up to date"
     yield* Inspect.report(
@@ -334,7 +337,7 @@ export const add = Effect.fn("MachineAdd.add")(
       `${name} is ${readiness} at ${address}, with Shoal ${version} on Node.js ${node.version}\n` +
         `The ${created ? "new " : ""}cluster has ${pluralize(members, "member")}, ` +
         `and commands now reach it over SSH (context ${login.name}).` +
-        (members === 2 ? `\nBy default, ${Tiebreaker.advice}.` : "") +
+        (members === 2 ? `\nNote: ${Advice.ofPair(tiebreaker)}.` : "") +
         (Survey.isNewer(cli, version ?? cli) ? `\nTo move it to Shoal ${cli}, run \`shoal machine upgrade\`.` : "")
     )
   },

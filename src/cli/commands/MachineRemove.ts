@@ -129,7 +129,7 @@ const confirm = Effect.fnUntraced(function*(name: string, found: Found) {
       retryable: true,
       message: `${problem}; the data of ${name} is still in place`,
       remedy: `Run this command again, or \`shoal machine add ${destination}\` to bring the node back. ` +
-        "With --force, the machine is forgotten anyway."
+        "With --force, the machine is forgotten, unless the key-value store is waiting for it."
     })
   const status = (yield* cluster.members).find(({ id }) => id === name)?.status ?? "left"
   if (status === "alive" || status === "suspect") return yield* failed(`the cluster still sees ${name} as ${status}`)
@@ -148,9 +148,8 @@ export const remove = Effect.fn("MachineRemove.remove")(
     const found = yield* Cluster.step(flags, "inspect the cluster", inspect(flags, connect))
     const { cluster, context, destination, machine, member, members, others, target } = found
     const summary = { name, destination, context: context.name, uninstalled: target !== undefined }
-    const outcome = target === undefined ? "forgetting it gives that data up" : "another node must take it over first"
-    const lastCopy = (yield* Cluster.eventually(hasLastCopy(name, found)))
-      ? [`${LastCopy.describe(name)}; ${outcome}`]
+    const lastCopy = target !== undefined && (yield* Cluster.eventually(hasLastCopy(name, found)))
+      ? [`${LastCopy.describe(name)}; another node must take it over first`]
       : []
     yield* Effect.forEach(lastCopy, Cluster.warn)
     if (dryRun) {

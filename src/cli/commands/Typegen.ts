@@ -47,7 +47,7 @@ const fieldsOf = Effect.fnUntraced(function*(directory: string, settings: Functi
   const fields: EnvTypes.Fields = new Map([
     ...variables.map((name) => [name, settings.jsonEnv?.includes(name) ? "unknown" : "string"] as const),
     ...Object.keys(FunctionJson.bindingsOf(settings.kv)).map((name) =>
-      [name, settings.transactions === true ? "Kv.Transactional" : "Kv.Binding"] as const
+      [name, settings.transactions === false ? "Kv.Binding" : "Kv.Transactional"] as const
     )
   ])
   return fields

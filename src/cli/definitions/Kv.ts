@@ -1,5 +1,5 @@
 /** Flags and help for `shoal kv` and its subcommands. */
-import { Argument, Command, optionalArgument, toggle } from "../parser/Cli.ts"
+import { Command, optionalArgument, toggle } from "../parser/Cli.ts"
 import * as KvData from "./KvData.ts"
 import { client, runClient } from "./Shared.ts"
 
@@ -23,12 +23,6 @@ const recover = Command.make(
   { acceptLoss: toggle("accept-loss", "Confirm that writes on the missing copies may be lost"), ...client },
   (flags) => runClient(flags, load, (_) => _.recover(flags))
 ).pipe(Command.withDescription("Continue with the data on the reachable nodes, which may be none"))
-
-const tiebreaker = Command.make(
-  "tiebreaker",
-  { setting: Argument.String("setting").pipe(Argument.withDescription("`on` or `off`")), ...client },
-  (flags) => runClient(flags, load, (_) => _.tiebreaker(flags))
-).pipe(Command.withDescription("Let only one of two holders write alone, so that counters stay exact"))
 
 const move = Command.make("move", {
   engine: optionalArgument("engine", "`embedded`, `postgres` for the URL in SHOAL_KV_DATABASE, or a URL"),
@@ -55,5 +49,5 @@ const prune = Command.make("prune", client, (flags) => runClient(flags, loadEngi
 
 export const kv = Command.make("kv", client, (flags) => runClient(flags, load, (_) => _.status(flags))).pipe(
   Command.withDescription("Manage the key-value store"),
-  Command.withSubcommands([status, ...KvData.commands, conflicts, recover, tiebreaker, move, connect, prune])
+  Command.withSubcommands([status, ...KvData.commands, conflicts, recover, move, connect, prune])
 )

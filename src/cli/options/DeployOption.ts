@@ -46,15 +46,16 @@ const applyFlag = (name: string, ast: SchemaAST.AST, flags: Tree, value: unknown
 }
 
 /** Overrides the fields of a struct with the flags that their annotations name. A field whose name ends in `Ms` takes a
- * duration, and a repeatable flag adds to a sorted set of strings. Omits `false` and empty values, so that equivalent
- * settings produce the same version ID. */
+ * duration, and a repeatable flag adds to a sorted set of strings. Omits empty values, and `false` unless the default
+ * is `true`, so that equivalent settings produce the same version ID. */
 export const applyFlags = (struct: SchemaAST.Objects, flags: Tree, file: Tree): Parsed<Tree> =>
   Effect.gen(function*() {
     const result: Record<string, unknown> = {}
     for (const { name, type } of struct.propertySignatures) {
       const value = yield* applyFlag(String(name), type, flags, file[String(name)])
       const isEmpty = Predicate.isObjectOrArray(value) && Object.keys(value).length === 0
-      if (value !== undefined && value !== false && !isEmpty) result[String(name)] = value
+      const isOff = value === false && type.context?.annotations?.["default"] !== true
+      if (value !== undefined && !isOff && !isEmpty) result[String(name)] = value
     }
     return result
   })

@@ -21,7 +21,7 @@ const describe = (target: Target.Target, { binding, from, namespace, to }: typeo
       next ?? "its function"
     }, with true for any other private binding.`
   }
-  if (to === from) return `To keep them, set "transactions": true for ${former}.`
+  if (to === from) return `To keep them, remove "transactions": false from ${former}.`
 
   const condition = next === undefined ? `If another function replaces ${former}` : `If ${next} replaces ${former}`
   return `${condition}, set "name": "${former}" in its function.json, which keeps the data and the jobs.`

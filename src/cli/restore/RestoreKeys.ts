@@ -58,7 +58,7 @@ const boundIn = (source: Source): ReadonlyArray<string> => {
 /** Lists the targets of the namespaces that have transactions. */
 const listTransactional = (sources: ReadonlyArray<Source>, planned: ReadonlyArray<Row>): ReadonlyArray<string> => {
   const versions = sources.flatMap((source) => liveVersions(source, source.inventory.functions.keys()))
-  const used = new Set(versions.filter(({ options }) => options?.transactions === true).flatMap(KvNames.namespacesOf))
+  const used = new Set(versions.filter(KvNames.hasTransactions).flatMap(KvNames.namespacesOf))
   return planned.filter(({ name, outcome }) => used.has(name) && outcome !== "skipped for the conflict")
     .map(({ target }) => target)
 }

@@ -77,8 +77,8 @@ export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
   /** Maps each key-value binding to a shared namespace, or to `true` for a private one. */
   kv: Schema.optionalKey(KvBindings),
-  /** Lets the bindings run transactions, which need the store's tiebreaker. */
-  transactions: Schema.optionalKey(Schema.Literal(true)),
+  /** Whether the bindings can run transactions, as they can by default. `false` needs feature level 10. */
+  transactions: Schema.optionalKey(Schema.Boolean),
   /** The variables and secret references that `shoal env` set. Each deploy carries them over. */
   keptEnv: Schema.optionalKey(
     Schema.Array(Schema.String.check(Schema.isMaxLength(128))).check(Schema.isMaxLength(128))

@@ -39,8 +39,8 @@ interface Conditional {
 }
 
 interface Consistency {
-  /** Fails unless the copy has every acknowledged write. Otherwise, a holder that is cut off reads its own. */
-  readonly isConsistent?: boolean | undefined
+  /** Lets a holder that is cut off read its own copy, which may lack acknowledged writes. */
+  readonly allowsStale?: boolean | undefined
 }
 
 export interface Get extends Target, Consistency {

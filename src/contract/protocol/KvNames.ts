@@ -6,8 +6,10 @@ export type Bindings = Readonly<Record<string, string | true>>
 
 export interface Version {
   readonly name: string
-  readonly options?: { readonly kv?: Bindings; readonly transactions?: true } | undefined
+  readonly options?: { readonly kv?: Bindings; readonly transactions?: boolean } | undefined
 }
+
+export const hasTransactions = ({ options }: Version): boolean => options?.transactions !== false
 
 export const urlVariable = "SHOAL_KV_URL"
 export const tokenVariable = "SHOAL_KV_TOKEN"

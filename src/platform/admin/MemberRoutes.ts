@@ -19,8 +19,8 @@ export interface Options {
   readonly leave: Effect.Effect<void>
   /** Also has the tags of agents, which the cluster view does not include. */
   readonly membership: Pick<Membership["Service"], "forget" | "members">
-  /** Replaces `membership.forget`, and returns warnings. */
-  readonly forget?: (name: Member.MemberId) => Effect.Effect<ReadonlyArray<string>, Failure>
+  /** Replaces `membership.forget`. */
+  readonly forget?: (name: Member.MemberId) => Effect.Effect<void, Failure>
 }
 
 const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
@@ -43,7 +43,7 @@ const toMember = (member: ClusterView.MemberView): Schemas.Member => ({
 const byId = (a: ClusterView.MemberView, b: ClusterView.MemberView): number => a.id < b.id ? -1 : 1
 
 export const make = (
-  { leave, membership, forget = (name) => Effect.as(membership.forget(name), []), view }: Options
+  { leave, membership, forget = (name) => membership.forget(name), view }: Options
 ): Handlers => ({
   "cluster.members": Effect.fnUntraced(function*({ query }) {
     const filters = { name: query.getAll("name"), status: query.getAll("status"), tag: query.getAll("tag") }
@@ -57,11 +57,7 @@ export const make = (
     const warning = MemberFilter.warning(query.keys())
     return yield* AdminResponse.page(page, identity, warning === undefined ? undefined : { "X-Shoal-Warning": warning })
   }),
-  "cluster.forget": ({ payload: { name } }) =>
-    Effect.map(
-      forget(Member.id(name)),
-      (warnings) => ({ name, forgotten: true, ...warnings.length > 0 && { warnings } })
-    ),
+  "cluster.forget": ({ payload: { name } }) => Effect.as(forget(Member.id(name)), { name, forgotten: true }),
   "cluster.leave": Effect.fnUntraced(function*() {
     const { self } = yield* view
     yield* Effect.forkDetach(leave.pipe(

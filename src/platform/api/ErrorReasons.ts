@@ -25,7 +25,7 @@ export const reasons = {
   "execution-state": [409, ["admin"], false, "The execution cannot be cancelled or resumed in its current state."],
   full: [409, ["admin"], false, "The keyring or the key-value store is full."],
   "function-taken": [409, ["admin"], false, "Another project owns the function. See `shoal deploy --take-over`."],
-  "in-use": [409, ["admin", "catalog"], false, "The key, version, volume, namespace or tiebreaker is still in use."],
+  "in-use": [409, ["admin", "catalog"], false, "The key, version, volume, namespace or node is still in use."],
   internal: [500, ["admin"], false, "Shoal hit a bug. Check the node's log for details."],
   "job-state": [409, ["admin"], false, "The job cannot be retried or cancelled in its current state."],
   "method-not-allowed": [405, ["admin"], false, "The route supports only the methods in the `Allow` header."],

@@ -3,16 +3,7 @@ import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as Schema from "effect/Schema"
 import { error, summary } from "./EndpointParts.ts"
-import {
-  Cleared,
-  Conflicts,
-  ConnectRequest,
-  Engine,
-  MoveRequest,
-  Pruned,
-  Status,
-  TiebreakerRequest
-} from "./KvSchemas.ts"
+import { Cleared, Conflicts, ConnectRequest, Engine, MoveRequest, Pruned, Status } from "./KvSchemas.ts"
 
 const status = { success: Status, error }
 const engine = { success: Engine, error }
@@ -24,8 +15,6 @@ export class KvGroup extends HttpApiGroup.make("kv").add(
     .annotateMerge(summary("Get the key-value store's holders and size", { access: ["read", "clusterWide"] })),
   HttpApiEndpoint.post("recover", "/system/kv/recover", status)
     .annotateMerge(summary("Continue the key-value store without its missing copies", { idempotent: true })),
-  HttpApiEndpoint.put("setTiebreaker", "/system/kv/tiebreaker", { payload: TiebreakerRequest, ...status })
-    .annotateMerge(summary("Choose whether only one of two key-value holders may write without the other")),
   HttpApiEndpoint.get("engine", "/system/kv/engine", engine)
     .annotateMerge(
       summary("Get the key-value store's engine, and the progress of a move", { access: ["read", "clusterWide"] })

@@ -58,19 +58,17 @@ export const Status = Schema.Struct({
   excluded: Schema.optionalKey(Schema.Array(Schema.Struct({ node: Schema.String, message: Schema.String }))),
   /** The running nodes that cannot hold a copy at the moment. */
   delayed: Schema.optionalKey(Schema.Array(Schema.Struct({ node: Schema.String, message: Schema.String }))),
-  /** The holder that wins a tie, if the tiebreaker is on. */
+  /** While the store has exactly two holders, the one without which it stops. */
   tiebreaker: Schema.optionalKey(Schema.NullOr(Schema.String)),
   /** The largest of the namespaces that the token may see, while the store is available. */
   largest: Schema.optionalKey(Schema.Array(Schema.Struct({ name: Schema.String, bytes: Schema.Finite }))),
-  /** After a recovery that can break the atomicity of transactions. */
-  warnings: Schema.optionalKey(Schema.Array(Schema.String)),
+  /** While the store is unavailable, the copy that a recovery would keep, and the time of its last write. */
+  recoverable: Schema.optionalKey(Schema.Struct({ node: Schema.String, writtenAt: Schema.NullOr(Schema.Finite) })),
   bytes: Schema.Finite,
   maxBytes: Schema.Finite,
   conflicts: Schema.Finite
 })
 export type Status = typeof Status.Type
-
-export const TiebreakerRequest = Schema.Struct({ enabled: Schema.Boolean })
 
 export const Conflict = Schema.Struct({
   namespace: Schema.String,

@@ -13,10 +13,8 @@ import * as AdminResponse from "../api/AdminResponse.ts"
 import type { RouteRequest } from "../api/AdminRouter.ts"
 import { type Restore, type Restored } from "../api/BackupSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
-import * as Snapshot from "../catalog/Snapshot.ts"
 import * as DomainDeploy from "../deploy/DomainDeploy.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
-import * as TransactionDeploy from "../deploy/TransactionDeploy.ts"
 import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
 import { RolloutRefused } from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
@@ -68,14 +66,10 @@ export const restore = Effect.fnUntraced(function*(request: Restore) {
     return yield* new RolloutRefused({ reason: "running", detail })
   }
   const exposed = yield* GroupDeploy.warnings(undefined, snapshot.versions)
-  const live = snapshot.versions.filter(({ version }) => version === Snapshot.target(snapshot, Manifest.live))
-  const breakTies = dryRun
-    ? TransactionDeploy.warnings(live)
-    : Effect.map(Effect.forEach(live, TransactionDeploy.enable), (notes) => notes.flat())
   const finish = Effect.fnUntraced(function*(restored: Restored) {
     const warnings = restored.outcome === "conflict"
       ? []
-      : [...yield* DomainDeploy.restore(name, domains, dryRun), ...exposed, ...yield* breakTies]
+      : [...yield* DomainDeploy.restore(name, domains, dryRun), ...exposed]
     return warnings.length === 0 ? restored : { ...restored, warnings }
   })
   if (dryRun) return yield* finish({ name, outcome: expected, missing })

@@ -137,9 +137,9 @@ export const Direct = Schema.Struct(
     keepDomainPrefix: field(Schema.Boolean, "Like `keepPrefix`, but only on a domain.", undefined, false),
     transactions: field(
       Schema.Boolean,
-      "Enables [transactions](transactions.md), and turns on the store's tiebreaker.",
+      "Set it to `false` to forbid [transactions](transactions.md).",
       undefined,
-      false
+      true
     )
   } satisfies { readonly [Name in keyof Options]?: Schema.Top }
 )

@@ -34,7 +34,6 @@ import * as KvDeploy from "./KvDeploy.ts"
 import * as RolloutDeploy from "./RolloutDeploy.ts"
 import * as StartupError from "./StartupError.ts"
 import * as TaskDeploy from "./TaskDeploy.ts"
-import * as TransactionDeploy from "./TransactionDeploy.ts"
 import * as UpdateRequest from "./UpdateRequest.ts"
 import * as VolumeDeploy from "./VolumeDeploy.ts"
 
@@ -198,9 +197,6 @@ const stage = Effect.fnUntraced(function*(
   const goesLive = deployment.alias === Manifest.live
   const staged = yield* (yield* Catalog).stage({ ...deployment, bundle })
   yield* Effect.forEach(staged.changes ?? [], ProgressStream.step)
-  const notes = yield* TransactionDeploy.enable(staged.manifest)
-  // A project's plan has said so already.
-  if (request.owner === undefined) warnings.push(...notes)
 
   const publish = Effect.fnUntraced(function*(started: Result["started"] | undefined) {
     // The group may have gained a member during the startup check.

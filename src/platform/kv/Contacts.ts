@@ -1,9 +1,8 @@
-/** Tracks read leases, peer exits and the store's clock from ping responses.
+/** Tracks read leases and the store's clock from ping responses.
  * Times are monotonic, in milliseconds. PURE.
  *
  * A response to a ping is a lease: the responder lets no term start without the caller until it has expired.
- * Invariants: K4 (a holder serves reads only while it has a lease, or is cut off, and consistent reads only with a
- * lease). */
+ * Invariants: K4 (a holder serves reads only while it has a lease, apart from those that ask for the local copy). */
 import * as Bounded from "../../os/Bounded.ts"
 import * as Layout from "./Layout.ts"
 import * as Majority from "./Majority.ts"
@@ -27,8 +26,12 @@ interface Contact {
   /** When the last ping that got an answer was sent. */
   readonly answeredAt: number
   readonly promised: number
-  /** Whether it was gone while its lease lasted, so that it cannot have gone on without this holder. */
-  readonly hasExited: boolean
+}
+
+/** Denies leases to some copies, on behalf of a proposed term. */
+export interface Revocation {
+  readonly copies: ReadonlyArray<string>
+  readonly term: number
 }
 
 export const leaseMs = 3000
@@ -44,6 +47,7 @@ export const median = (values: ReadonlyArray<number>): number | undefined =>
 export class Contacts {
   readonly #contacts = new Map<string, Contact>()
   readonly #grants = new Map<string, number>()
+  readonly #revocations = new Set<Revocation>()
   readonly #startedAt: number
   /** The store's time minus monotonic time. */
   offset: number | undefined
@@ -54,13 +58,22 @@ export class Contacts {
     this.#startedAt = now
   }
 
-  grant(copy: string, now: number): void {
-    Bounded.set(this.#grants, copy, now, maxContacts)
+  /** Answers a copy's ping with a promise. The answer is a lease unless that promise is above the copy's term. */
+  grant(copy: string, promised: number, now: number): number {
+    const terms = [...this.#revocations].filter(({ copies }) => copies.includes(copy)).map(({ term }) => term)
+    if (terms.length === 0) Bounded.set(this.#grants, copy, now, maxContacts)
+    return Math.max(promised, ...terms)
   }
 
-  /** An earlier process may have granted a lease just before this one started. */
-  leasedUntil(copies: ReadonlyArray<string>): number {
-    return Math.max(...copies.map((copy) => (this.#grants.get(copy) ?? this.#startedAt) + leaseMs))
+  /** Stops renewing the copies' leases until `restore`, and returns when the last one expires. An earlier process may have
+   * granted a lease just before this one started. */
+  revoke(revocation: Revocation): number {
+    this.#revocations.add(revocation)
+    return Math.max(...revocation.copies.map((copy) => (this.#grants.get(copy) ?? this.#startedAt) + leaseMs))
+  }
+
+  restore(revocation: Revocation): void {
+    this.#revocations.delete(revocation)
   }
 
   /** A holder that is active in a new term is running again. */
@@ -70,22 +83,13 @@ export class Contacts {
     }
   }
 
-  record(
-    { copy, node }: Layout.Seat,
-    response: Response,
-    { askedAt, now }: { readonly askedAt: number; readonly now: number }
-  ): void {
-    const before = this.#contacts.get(copy) ?? { askedAt, answeredAt: -Infinity, promised: 0, hasExited: false }
+  record({ copy, node }: Layout.Seat, response: Response, askedAt: number): void {
+    const before = this.#contacts.get(copy) ?? { askedAt, answeredAt: -Infinity, promised: 0 }
     if (askedAt < before.askedAt) return
-    const hasExited = before.hasExited || (response._tag === "Gone" && now < before.answeredAt + leaseMs)
     const contact = response._tag === "Answered"
-      ? { node, response, askedAt, answeredAt: askedAt, promised: response.promised, hasExited: false }
-      : { ...before, node, response, askedAt, hasExited }
+      ? { node, response, askedAt, answeredAt: askedAt, promised: response.promised }
+      : { ...before, node, response, askedAt }
     Bounded.set(this.#contacts, copy, contact, maxContacts)
-  }
-
-  exited(): ReadonlyArray<string> {
-    return [...this.#contacts].filter(([, { hasExited }]) => hasExited).map(([copy]) => copy)
   }
 
   silent(now: number): ReadonlyArray<Layout.Seat> {
@@ -103,40 +107,21 @@ export class Contacts {
     return response?._tag === "Answered" && response.isVerified
   }
 
-  /** Whether no later term can have started, unless the holders that exited have restarted out of reach. */
-  hasLease(tenure: Tenure, now: number): boolean {
-    return this.#count(tenure, now, ({ hasExited }) => hasExited).hasMajority
+  /** Whether no later term can have started. */
+  hasLease({ layout, own }: Tenure, now: number): boolean {
+    const isLeased = (contact: Contact | undefined): boolean =>
+      contact !== undefined && contact.promised <= layout.term && now < contact.answeredAt + leaseMs
+    return Majority.count(
+      layout,
+      ({ copy }) => copy === own || isLeased(this.#contacts.get(copy)) ? "present" : "missing"
+    ).hasQuorum
   }
 
-  /** Until when no later term can have started, unless another response arrives. It looks at most `leaseMs` ahead.
-   *
-   * A holder that exited counts again once it falls silent, because it may have restarted behind a partition. It then waits
-   * for `leaseMs` after its start, which covers the last refusal. */
+  /** Until when no later term can have started, unless another response arrives. It looks at most `leaseMs` ahead. */
   leaseEnd(tenure: Tenure, now: number): number {
-    const isGone = ({ hasExited, response }: Contact): boolean => hasExited && response._tag === "Gone"
-    const expiries = Layout.voters(tenure.layout).flatMap(({ copy }) => this.#contacts.get(copy) ?? [])
-      .flatMap(({ answeredAt, askedAt }) => [answeredAt + leaseMs, askedAt + leaseMs])
-    const ends = [now, ...expiries].filter((at) => at >= now && !this.#count(tenure, at, isGone).hasMajority)
-    return Math.min(now + leaseMs, ...ends)
-  }
-
-  #count(
-    { layout, own }: Tenure,
-    now: number,
-    isGone: (contact: Contact) => boolean
-  ): Majority.Count {
-    return Majority.count(layout, ({ copy }) => {
-      if (copy === own) return "present"
-
-      const contact = this.#contacts.get(copy)
-      if (contact === undefined) return "missing"
-
-      const isLeased = contact.promised <= layout.term && now < contact.answeredAt + leaseMs
-      const hasExited = isGone(contact) && now < contact.askedAt + leaseMs
-      // Where an exit is not trusted, the holder's last lease still binds it, even after a restart.
-      if (hasExited && (Majority.trustsExits(layout) || !isLeased)) return "exited"
-      return isLeased ? "present" : "missing"
-    })
+    const expiries = tenure.layout.active.flatMap(({ copy }) => this.#contacts.get(copy) ?? [])
+      .map(({ answeredAt }) => answeredAt + leaseMs)
+    return Math.min(now + leaseMs, ...[now, ...expiries].filter((at) => at >= now && !this.hasLease(tenure, at)))
   }
 
   /** Whether gossip agrees that the holders which could know of a later term cannot be asked. */

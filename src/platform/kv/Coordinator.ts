@@ -1,6 +1,5 @@
 /** Reviews the holders on the master: surveys the nodes, and carries out the `Planner`'s decision. */
 import * as Effect from "effect/Effect"
-import * as Option from "effect/Option"
 import * as Random from "effect/Random"
 import * as Result from "effect/Result"
 import * as Batcher from "../../library/actor/Batcher.ts"
@@ -8,12 +7,12 @@ import { sequenceAt } from "../../library/cluster/state/HybridClock.ts"
 import * as Bounded from "../../os/Bounded.ts"
 import { median } from "./Contacts.ts"
 import { isComplete } from "./CopyState.ts"
+import * as Founding from "./Founding.ts"
 import type { Handlers } from "./KvRpc.ts"
 import { KvError, type Report, type Review, stale, type Status } from "./KvSchemas.ts"
 import * as KvStatus from "./KvStatus.ts"
 import * as Latencies from "./Latencies.ts"
 import * as Layout from "./Layout.ts"
-import * as Majority from "./Majority.ts"
 import * as Planner from "./Planner.ts"
 import * as Quorum from "./Quorum.ts"
 import * as StoreView from "./StoreView.ts"
@@ -24,8 +23,6 @@ import * as Triage from "./Triage.ts"
 type Responses = Map<string, Result.Result<Report, KvError>>
 
 interface Memory {
-  /** Reads the cluster setting. */
-  readonly wantsTiebreaker: Effect.Effect<Option.Option<boolean>>
   readonly forgotten: Set<string>
   /** The nodes that have said that they have a copy. */
   readonly callers: Set<string>
@@ -58,7 +55,7 @@ const giveUp = Effect.fnUntraced(function*(store: StoreView.StoreView, node: str
 const ask = (store: StoreView.StoreView, responses: Responses, node: string, began: number): Effect.Effect<unknown> =>
   store.call(node, (peer) => peer.KvReport({}), { timeoutMs: surveyTimeoutMs, confirmsExit: true }).pipe(
     Effect.raceFirst(giveUp(store, node)),
-    // A crash first closes the connection. Only a new one can reveal the exit, which spares the wait for a lease.
+    // A crash first closes the connection. Only a new one can reveal the exit, which spares the wait for a timeout.
     Effect.retry({ times: 2, while: ({ reason }) => reason === "unreachable" && store.now() < began + redialMs }),
     Effect.map(({ storeTime, wallTime, ...report }) => {
       store.learn(report.known)
@@ -115,13 +112,6 @@ const candidatesToAsk = (
   return [...new Set([...distinct, ...nodes])].slice(0, candidatesPerRound).map(({ id }) => id)
 }
 
-/** A minority must not create the store, because the other side may have one. */
-const mayCreate = ({ view }: StoreView.StoreView, responses: Responses): boolean => {
-  const nodes = view.members.filter(({ meta, status }) => meta !== undefined && status !== "left")
-  const reached = nodes.filter(({ id, status }) => status === "alive" && responses.get(id)?._tag !== "Failure")
-  return 2 * reached.length >= nodes.length
-}
-
 /** Updates the slow nodes from the primary's report. A new term has no measurements at first, so they are remembered. */
 const trackSlow = ({ slow }: Memory, responses: Responses, now: number): ReadonlySet<string> => {
   const latencies = reportsIn(responses).find((report) => report.latencies !== undefined)?.latencies ?? []
@@ -157,22 +147,22 @@ const decide = Effect.fnUntraced(function*(store: StoreView.StoreView, memory: M
       peers: toPeers(store, responses, nonce),
       forgotten: memory.forgotten,
       recovers,
-      // A new node may be master before it has the catalog.
-      wantsTiebreaker: Option.getOrElse(yield* memory.wantsTiebreaker, () => store.known?.tiebreaker !== undefined),
       running: new Set(running),
       expected: running.filter((node) =>
         responses.has(node) ? isExpected(responses.get(node)) : suspects.includes(node)
       ),
       slow: trackSlow(memory, responses, store.now())
     }
-    const { plan, survey } = store.known !== undefined || recovers || mayCreate(store, responses)
+    const hasResponded = (node: string): boolean => responses.get(node)?._tag === "Success"
+    const mayPlan = store.known !== undefined || recovers || Founding.mayCreate(store.view, hasResponded)
+    const electors = mayPlan ? [] : Founding.electors(store.view).filter((node) => !hasResponded(node))
+    const { plan, survey } = mayPlan
       ? Triage.decide(all, nonce)
-      : {
-        survey: all,
-        plan: Planner.wait(`most nodes are unreachable; ${Planner.partitionAdvice}`)
-      }
+      : { survey: all, plan: Planner.awaitElectors(electors) }
 
-    const holders = holdersToAsk(store, survey, memory).filter((node) => !responses.has(node))
+    const holders = [
+      ...new Set([...holdersToAsk(store, survey, memory), ...electors.filter((node) => all.running.has(node))])
+    ].filter((node) => !responses.has(node))
     const wantsCandidates = holders.length === 0 && plan.wantsMore && responses.size < maxSurveyed
     let nodes = wantsCandidates ? candidatesToAsk(store, survey, responses) : holders
     if (nodes.length === 0 && plan._tag === "Wait" && !hasAskedAgain) {
@@ -218,16 +208,12 @@ const salvage = (store: StoreView.StoreView): Effect.Effect<unknown, KvError> =>
   )
 
 const change = Effect.fnUntraced(
-  function*(store: StoreView.StoreView, plan: Planner.Change, survey: Quorum.Survey, responses: Responses) {
+  function*(store: StoreView.StoreView, plan: Planner.Change, survey: Quorum.Survey) {
     const { latest, peers } = survey
 
     // A silent holder may still be serving reads, so the new term must outwait its lease.
-    const trustsExits = latest !== undefined && Majority.trustsExits(latest)
-    const unfenced = (latest?.active ?? []).filter((seat) => {
-      const response = responses.get(seat.node)
-      const hasExited = trustsExits && response?._tag === "Failure" && response.failure.reason === "exited"
-      return !hasExited && !Layout.includes(peers, seat.copy) && !Quorum.isLost(survey, seat)
-    }).map(({ copy }) => copy)
+    const unfenced = (latest?.active ?? [])
+      .filter((seat) => !Layout.includes(peers, seat.copy) && !Quorum.isLost(survey, seat)).map(({ copy }) => copy)
     const layout = yield* TermChange.run(store, plan, { unfenced, offset: clockOf(store, plan, peers) })
     store.learn(layout)
 
@@ -261,7 +247,7 @@ const pass = Effect.fnUntraced(function*(
       if (!survey.peers.some((peer) => peer.node === node && peer.state !== undefined)) memory.callers.delete(node)
     }
     if (plan._tag === "Change") {
-      yield* change(store, plan, survey, responses)
+      yield* change(store, plan, survey)
       continue
     }
 
@@ -281,10 +267,9 @@ const pass = Effect.fnUntraced(function*(
 /** Each response comes from a pass that began after the request. */
 export const make = (
   store: StoreView.StoreView,
-  wantsTiebreaker: Memory["wantsTiebreaker"],
   publish: (status: Status) => Effect.Effect<void>
 ): Handlers["KvReview"] => {
-  const memory: Memory = { wantsTiebreaker, forgotten: new Set(), callers: new Set(), slow: new Map() }
+  const memory: Memory = { forgotten: new Set(), callers: new Set(), slow: new Map() }
   const passes = Batcher.make({
     run: (reviews: ReadonlyArray<Review>) =>
       pass(store, memory, reviews).pipe(

@@ -111,7 +111,7 @@ export class HolderPings {
             : { _tag: "Gone" }
         }
       }),
-      Effect.map((response) => this.contacts.record(seat, response, { askedAt, now: store.now() }))
+      Effect.map((response) => this.contacts.record(seat, response, askedAt))
     )
   }
 

@@ -88,7 +88,7 @@ export class KvRpc extends RpcGroup.make(
   }),
   // The master calls these.
   Rpc.make("KvReport", { payload: {}, success: S.Report, error }),
-  /** Fences the copy, if its last promise was `over`. Responds once the leases of the `unfenced` copies have expired. */
+  /** Lets the leases of the `unfenced` copies expire, and then fences the copy, if its last promise was `over`. */
   Rpc.make("KvPrepare", {
     payload: { layout: Layout, copy: Schema.String, over: Schema.Finite, unfenced: Schema.Array(Schema.String) },
     success: CopyState,

@@ -202,7 +202,7 @@ export const Report = Schema.Struct({
   mayReturn: Schema.optional(Schema.Boolean),
   /** Whether it is the primary, and has stopped after a failed batch. */
   isStalled: Schema.Boolean,
-  /** The copies whose processes it saw exit. */
+  /** Always empty. A master on 0.11.0 requires the field. */
   exited: Schema.Array(Schema.String),
   /** The copies that it cannot reach. */
   silent: Schema.Array(Schema.String),
@@ -225,7 +225,7 @@ export const Review = Schema.Struct({
   from: Schema.optional(Schema.String),
   /** Creates the store if there is none. */
   creates: Schema.optional(Schema.Boolean),
-  /** A node or a copy that the operator has given up. */
+  /** A node that the operator has forgotten, or a copy that was deleted. */
   forget: Schema.optional(Schema.String),
   /** Continues with whatever copies can be reached. */
   recovers: Schema.optional(Schema.Boolean)
@@ -236,6 +236,8 @@ export const Status = Schema.Struct({
   layout: Schema.optional(Layout),
   /** Why the store cannot accept writes, and what to do. */
   obstacle: Schema.optional(Schema.String),
+  /** During an obstacle, the copy that a recovery would continue from, and the time of its last batch. */
+  recoverable: Schema.optional(Schema.Struct({ node: Schema.String, writtenAt: Schema.optional(Schema.Finite) })),
   /** Why writes are waiting. Unlike an obstacle, this passes by itself. */
   pause: Schema.optional(Schema.String),
   /** How many complete copies the store should have: three, or one for each node that runs or has a seat. */

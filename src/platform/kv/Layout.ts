@@ -16,20 +16,23 @@ export const Layout = Schema.Struct({
   bases: Schema.Array(Schema.String),
   /** The holders that sync every write. The first is the primary. */
   active: Schema.Array(Seat),
-  /** The holders that failed and have not been replaced. They still count toward a majority. */
+  /** The holders that failed and have not been replaced. They have no vote. */
   absent: Schema.Array(Seat),
   /** Copies with writes that the holders lack. A term that has any only merges them, and serves no calls. */
   diverged: Schema.Array(Seat),
-  /** The copy that wins a tie. With one, two sides never both write; see `Quorum`. */
+  /** The active copy that may continue without the only other one. By default, it is the primary. */
   tiebreaker: Schema.optional(Schema.String)
 })
 export type Layout = typeof Layout.Type
 
 export const holders = ({ absent, active }: Layout): ReadonlyArray<Seat> => [...active, ...absent]
 
-/** With a tiebreaker, an absent holder has no vote. Otherwise, it could return and outvote the winner of a tie. */
-export const voters = (layout: Layout): ReadonlyArray<Seat> =>
-  layout.tiebreaker === undefined ? holders(layout) : layout.active
+export const tiebreakerOf = ({ active, tiebreaker }: Layout): Seat | undefined =>
+  active.find(({ copy }) => copy === tiebreaker) ?? active[0]
+
+/** The node without which the store stops, if it has exactly two holders. */
+export const indispensable = (layout: Layout | undefined): string | undefined =>
+  layout?.active.length === 2 ? tiebreakerOf(layout)?.node : undefined
 
 export const includes = (seats: ReadonlyArray<Seat>, copy: string | undefined): boolean =>
   seats.some((seat) => seat.copy === copy)

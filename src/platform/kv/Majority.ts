@@ -4,33 +4,20 @@
  * Invariants: K2 and K4 (see `Quorum` and `Contacts`). */
 import * as Layout from "./Layout.ts"
 
-/** A holder's standing with one side of a possible partition. An `excused` one has been given up. */
-export type Vote = "present" | "missing" | "exited" | "excused"
+/** A holder's standing with one side of a possible partition. One that refuses connections is `missing` too, because a
+ * firewall can do that in its place. An `excused` one has been given up. */
+export type Vote = "present" | "missing" | "excused"
 
 export interface Count {
   readonly missing: ReadonlyArray<Layout.Seat>
-  /** Whether no other side can continue. */
-  readonly hasMajority: boolean
-  /** Whether this side may start a term. Without a tiebreaker, both halves of a pair may. */
-  readonly mayContinue: boolean
+  /** Whether this side may continue, which no other side then can. */
+  readonly hasQuorum: boolean
 }
 
-/** A firewall that rejects packets looks like an exit, and so does a restart out of reach. A layout with a tiebreaker
- * therefore treats a holder that exited like one that is silent. */
-export const trustsExits = ({ tiebreaker }: Layout.Layout): boolean => tiebreaker === undefined
-
+/** Only active holders vote. An absent one could otherwise return, and outvote the winner of a tie. */
 export const count = (layout: Layout.Layout, voteOf: (seat: Layout.Seat) => Vote): Count => {
-  const { tiebreaker } = layout
-  const voters = Layout.voters(layout)
-  const present = voters.filter((seat) => voteOf(seat) === "present")
-  const missing = voters.filter((seat) => {
-    const vote = voteOf(seat)
-    return vote === "missing" || (vote === "exited" && !trustsExits(layout))
-  })
-
-  const hasMajority = present.length > missing.length
-  // Either of two holders may continue alone, or one failure would stop a pair. If both do, their copies diverge.
-  const winsTies = tiebreaker === undefined || Layout.includes(present, tiebreaker)
-  const isHalfOfPair = present.length === 1 && missing.length === 1 && winsTies
-  return { missing, hasMajority, mayContinue: hasMajority || isHalfOfPair }
+  const present = layout.active.filter((seat) => voteOf(seat) === "present")
+  const missing = layout.active.filter((seat) => voteOf(seat) === "missing")
+  const winsTie = present.length === 1 && missing.length === 1 && present[0] === Layout.tiebreakerOf(layout)
+  return { missing, hasQuorum: present.length > missing.length || winsTie }
 }

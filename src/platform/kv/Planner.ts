@@ -1,5 +1,6 @@
 /** Chooses the key-value store's holders from the nodes' reports. PURE. */
 import * as Order from "effect/Order"
+import * as Advice from "./Advice.ts"
 import * as CopyState from "./CopyState.ts"
 import * as Footprint from "./Footprint.ts"
 import * as Layout from "./Layout.ts"
@@ -33,11 +34,15 @@ export type Plan =
 const restartMs = 4000
 const maxFillDelayMs = 30_000
 
-/** A side of a partition cannot tell whether the others have stopped, and giving up running holders splits the store. */
-export const partitionAdvice =
-  "check the network, and run `shoal forget NAME` only for a node that is shut down for good"
+const wait = (obstacle: string): Plan => ({ _tag: "Wait", obstacle, wantsMore: true, awaited: [] })
 
-export const wait = (obstacle: string): Plan => ({ _tag: "Wait", obstacle, wantsMore: true, awaited: [] })
+/** The plan of a master that knows of no store, and reaches too few nodes to create one. */
+export const awaitElectors = (missing: ReadonlyArray<string>): Plan => {
+  const names = missing.join(", ")
+  return wait(
+    `it is waiting for ${names}, which may have created it behind a network failure; ${Advice.toResume(names)}`
+  )
+}
 
 const toSeat = ({ copy, node }: Layout.Seat): Layout.Seat => ({ copy, node })
 
@@ -77,21 +82,19 @@ const findObstacle = (survey: Survey, current: ReadonlyArray<Reached>): string |
   const advisePatience = (seats: ReadonlyArray<Layout.Seat>): string =>
     `it is waiting for a response from ${namesOf(seats.filter(isUp))}, which may be busy or still starting`
 
-  // Giving up a node that is running could split the store or lose its writes, so no message suggests that.
+  // Giving up a node that is known to be running could split the store, so no message suggests that.
   if (awaited.some(isUp)) return advisePatience(awaited)
   if (awaited.length > 0) {
-    const writer = Layout.includes(awaited, latest?.tiebreaker) ? "the tiebreaker" : "another holder"
-    return `it is waiting for ${namesOf(awaited)}; ${writer} may still be writing behind a network failure, ` +
-      `so ${partitionAdvice}`
+    return `it is waiting for ${namesOf(awaited)}, which may still be writing behind a network failure; ` +
+      Advice.toResume(namesOf(awaited))
   }
   if (latest === undefined || current.length > 0 || recovers) return undefined
 
   const down = latest.active.filter(({ node }) => !peers.some((peer) => peer.node === node))
   if (down.some(isUp)) return advisePatience(down)
-  const cause = down.length > 0
-    ? `no complete, current copy is running; start ${namesOf(down)}`
-    : `no complete, current copy is left on ${namesOf(latest.active)}; bring one back`
-  return `${cause}, or accept the loss with \`shoal kv recover\``
+  return down.length > 0
+    ? `no complete, current copy is running; ${Advice.toResume(namesOf(down))}`
+    : `no complete, current copy is left on ${namesOf(latest.active)}; ${Advice.toResume("a copy's file")}`
 }
 
 /** Keeps the active holders that can stay, and adds others, preferably on other machines. */
@@ -213,7 +216,7 @@ const nextLayout = (
 ): Layout.Layout => {
   const { latest, peers } = survey
 
-  // A holder that failed keeps its vote until it is replaced. One that leaves gives it up, so that a cluster can shrink.
+  // A holder that failed keeps its seat until it is replaced. One that leaves gives it up, so that a cluster can shrink.
   const absent = (latest === undefined ? [] : Layout.holders(latest)).filter((seat) =>
     !Layout.includes(active, seat.copy) && !Quorum.isForgotten(survey, seat) && !Quorum.isLost(survey, seat) &&
     !peers.some(({ copy, isLeaving }) => copy === seat.copy && isLeaving)
@@ -231,7 +234,7 @@ const nextLayout = (
     active: active.map(toSeat),
     absent: absent.slice(0, Math.max(0, Layout.copies - active.length)),
     diverged: mergeable.map(toSeat),
-    ...survey.wantsTiebreaker && { tiebreaker: tiebreaker?.copy }
+    tiebreaker: tiebreaker?.copy
   }
 }
 

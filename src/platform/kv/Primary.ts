@@ -26,7 +26,7 @@ import {
   type Write
 } from "./KvSchemas.ts"
 import { Latencies } from "./Latencies.ts"
-import { holders, type Layout, type Seat } from "./Layout.ts"
+import { type Layout, type Seat } from "./Layout.ts"
 import type { LocalCopy } from "./LocalCopy.ts"
 import * as Paths from "./Paths.ts"
 import { type StoreView, tick } from "./StoreView.ts"
@@ -123,8 +123,7 @@ export class Primary {
       const { fullNode, layout: { id: term }, parts: { local, maxBytes, now, store } } = this
       const blobs = submissions.flatMap(({ writes }) => writes.flatMap((write) => this.#uploaded(write)))
       const sweeps = submissions.length === 0
-      const mayDiverge = this.layout.tiebreaker === undefined && holders(this.layout).length > 1
-      const conditions = { term, now: now(), maxBytes, fullNode, blobs, mayDiverge }
+      const conditions = { term, now: now(), maxBytes, fullNode, blobs }
 
       const drafted = yield* local.disk.draft({ ...conditions, submissions, sweeps })
       const { batch } = drafted

@@ -1,17 +1,10 @@
 /** Decides whether the copies that the master has reached may start a term, and which of them are current. PURE.
  *
  * This is dynamic voting: a new term needs a majority of the last term's holders, and of each layout that was proposed
- * since. Any two such majorities share a copy, so two masters cannot both succeed. Three exceptions trade that safety for
- * availability, and a later term merges the copies if both sides wrote:
+ * since. Of two holders, the tiebreaker counts as one. Any two such majorities share a copy, so two masters cannot both
+ * succeed. Only a recovery overrides this, and a later term merges the copies if both sides then wrote.
  *
- * - Either of two holders may continue alone.
- * - A holder that a survivor saw exit does not count, although it may have restarted out of reach.
- * - Nor does a copy that the operator has forgotten, or that its node has lost.
- *
- * A layout with a tiebreaker gives up the first two: of two holders, only the tiebreaker may continue alone.
- *
- * Invariants: K2 (with these exceptions, a term starts only after a majority of the last term's holders have stopped
- * accepting its writes). */
+ * Invariants: K2 (a term starts only after a majority of the last term's holders have stopped accepting its writes). */
 import * as CopyState from "./CopyState.ts"
 import type { Report } from "./KvSchemas.ts"
 import * as Layout from "./Layout.ts"
@@ -27,11 +20,9 @@ export type Reached = Peer & { readonly state: CopyState.CopyState }
 export interface Survey {
   readonly latest: Layout.Layout | undefined
   readonly peers: ReadonlyArray<Peer>
-  /** The nodes and copies that the operator has given up. */
+  /** The nodes that the operator has forgotten, and the copies that were deleted. */
   readonly forgotten: ReadonlySet<string>
   readonly recovers: boolean
-  /** Whether the next layout should have a tiebreaker. */
-  readonly wantsTiebreaker: boolean
   /** The nodes that gossip has not given up. */
   readonly running: ReadonlySet<string>
   /** The running nodes that could not answer properly, but should be able to hold a copy soon. */
@@ -43,8 +34,13 @@ export interface Survey {
 export const copiesIn = ({ peers }: Survey): ReadonlyArray<Reached> =>
   peers.filter((peer): peer is Reached => peer.state !== undefined).sort((a, b) => CopyState.compare(a.state, b.state))
 
-export const isForgotten = ({ forgotten, peers, recovers }: Survey, { copy, node }: Layout.Seat): boolean =>
-  !Layout.includes(peers, copy) && (recovers || forgotten.has(copy) || forgotten.has(node))
+/** Whether the store may continue as if a copy had never existed. */
+const isGivenUp = ({ forgotten, peers, recovers }: Survey, { copy }: Layout.Seat): boolean =>
+  !Layout.includes(peers, copy) && (recovers || forgotten.has(copy))
+
+/** Whether a copy need not keep its seat. It keeps its vote, because a forgotten node may still be running. */
+export const isForgotten = (survey: Survey, seat: Layout.Seat): boolean =>
+  isGivenUp(survey, seat) || (!Layout.includes(survey.peers, seat.copy) && survey.forgotten.has(seat.node))
 
 /** Whether a copy's node has responded without it. */
 export const isLost = ({ peers }: Survey, { copy, node }: Layout.Seat): boolean =>
@@ -78,24 +74,21 @@ export const activeIn = (survey: Survey): ReadonlyArray<Reached> => {
 
 /** The holders that the store has to wait for. */
 export const awaited = (survey: Survey): ReadonlyArray<Layout.Seat> => {
-  // These have run since the term began, so they know which of their peers exited.
   const survivors = activeIn(survey).filter(({ state }) => state.isOpenSinceTerm)
   const isReached = ({ copy }: Layout.Seat): boolean => Layout.includes(survey.peers, copy)
-  const hasExited = (seat: Layout.Seat): boolean => survivors.some(({ exited }) => exited.includes(seat.copy))
   const voteOf = (seat: Layout.Seat): Majority.Vote => {
     if (isReached(seat)) return "present"
-    if (isForgotten(survey, seat)) return "excused"
-    return hasExited(seat) ? "exited" : "missing"
+    return isGivenUp(survey, seat) ? "excused" : "missing"
   }
 
   return layouts(survey).flatMap((layout) => {
-    const { mayContinue, missing } = Majority.count(layout, voteOf)
+    const { hasQuorum, missing } = Majority.count(layout, voteOf)
     const isMissing = ({ copy }: Layout.Seat): boolean => Layout.includes(missing, copy)
 
     // A holder that has restarted cannot tell whether the others saw it exit, and went on alone.
     const isInformed = survivors.length > 0 ||
       layout.active.filter(isReached).length > layout.active.filter(isMissing).length
-    if (mayContinue && isInformed) return []
+    if (hasQuorum && isInformed) return []
 
     // A lost copy may have voted before it vanished, so it counts against the majority. But it will never return.
     return missing.filter((seat) => !isLost(survey, seat))
@@ -110,6 +103,6 @@ export const current = (survey: Survey): ReadonlyArray<Reached> => {
   if (active.length > 0) return active
   if (survey.recovers) return copiesIn(survey).slice(0, 1)
   const missing = survey.latest?.active.filter(({ copy }) => !Layout.includes(survey.peers, copy)) ?? []
-  const isGivenUp = missing.length > 0 && missing.every((seat) => isForgotten(survey, seat))
-  return isGivenUp ? copiesIn(survey).filter(isComplete).slice(0, 1) : []
+  const isLeftAlone = missing.length > 0 && missing.every((seat) => isGivenUp(survey, seat))
+  return isLeftAlone ? copiesIn(survey).filter(isComplete).slice(0, 1) : []
 }

@@ -1,8 +1,7 @@
 /** Starts a term: fences the copies, gives the current ones the same last batch, and installs the layout. The master can
  * fail at any step, and the next review starts over.
  *
- * Invariants: K2 (a term starts only after a majority of the last term's holders have stopped accepting its writes,
- * with the exceptions in `Quorum`). */
+ * Invariants: K2 (a term starts only after a majority of the last term's holders have stopped accepting its writes). */
 import * as Effect from "effect/Effect"
 import * as CopyState from "./CopyState.ts"
 import { type KvError, stale } from "./KvSchemas.ts"

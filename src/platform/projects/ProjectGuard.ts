@@ -193,7 +193,7 @@ const findStrandedWorkflows = Effect.fnUntraced(function*(live: Description.Desc
   const isBound = (version: KvNames.Version | undefined, namespace: string): boolean =>
     usesOf(version).some((use) => use.namespace === namespace)
   const isUsable = (version: KvNames.Version | undefined, namespace: string): boolean =>
-    version?.options?.transactions === true && isBound(version, namespace)
+    version !== undefined && KvNames.hasTransactions(version) && isBound(version, namespace)
   const isWanted = (name: string, namespace: string): boolean =>
     isUsable(live.functions.get(name)?.manifest, namespace) && !isUsable(next.get(name), namespace)
   const owners = yield* Effect.orElseSucceed(Effect.timeout(Owners.find({ isWanted }), "5 seconds"), () => [])

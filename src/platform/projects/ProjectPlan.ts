@@ -15,7 +15,6 @@ import * as Changes from "../catalog/Changes.ts"
 import * as DeployEnvironment from "../deploy/DeployEnvironment.ts"
 import type * as DeploySteps from "../deploy/DeploySteps.ts"
 import * as DomainDeploy from "../deploy/DomainDeploy.ts"
-import * as TransactionDeploy from "../deploy/TransactionDeploy.ts"
 import * as Description from "./Description.ts"
 import * as ProjectAccess from "./ProjectAccess.ts"
 import * as ProjectData from "./ProjectData.ts"
@@ -194,7 +193,6 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
   const isPromoted = request.isEnvironment === true && !record.isEnvironment && !record.isRemoved
   const warnings = [
     ...isPromoted ? [warnOfPromotion(owner)] : [],
-    ...yield* TransactionDeploy.warnings(updates.map(({ manifest }) => manifest)),
     ...warnOfMoves(before, after),
     ...guesses,
     ...prunes ? [] : yield* ProjectGuard.warnOfUnpruned(before, wanted),

@@ -4,7 +4,6 @@ import { abridge } from "../../os/text/Phrase.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Changes from "../catalog/Changes.ts"
-import * as TransactionDeploy from "../deploy/TransactionDeploy.ts"
 import * as Values from "../stored/Values.ts"
 import * as Description from "./Description.ts"
 import * as KeptVariables from "./KeptVariables.ts"
@@ -82,7 +81,6 @@ export const warningsOf = Effect.fnUntraced(function*(record: Record, plan: Plan
 
   return [
     ...warnOfVariables(plan),
-    ...yield* TransactionDeploy.warnings(Description.versionsIn(after).filter(({ name }) => switched.has(name))),
     ...(yield* ProjectGuard.ofRollback(record, before, after)).slice(0, maxNames).map(({ message }) => message),
     ...about(moved, "served by another function after the rollback"),
     ...about(yield* findHotfixes(record, plan), "the rollback also undoes a change outside the project's deploys"),

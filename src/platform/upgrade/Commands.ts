@@ -1,6 +1,7 @@
 /** Applies operator commands to the upgrade record. Invariants: D2 (a decision is recorded before it takes effect). A
  * failed release is only attempted again through `retry`. PURE. */
 import * as Result from "effect/Result"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as Floor from "../../library/cluster/state/Floor.ts"
 import * as CanaryAnalysis from "../rollout/CanaryAnalysis.ts"
 import * as RolloutState from "../rollout/RolloutState.ts"
@@ -293,6 +294,9 @@ export const applyCommand = (
         "decided",
         `Shoal ${target} cannot run this cluster; the oldest release that can is ${Floor.release}`
       )
+    }
+    if (command._tag === "apply" && FeatureLevel.predates(upgrade.program.version, FeatureLevel.v10)) {
+      return reject("decided", `Shoal ${target} cannot read all that later releases store; restore a backup instead`)
     }
     const { accept: accepted = [] } = command
     return Result.succeed(accepted.length === 0 ? after : { ...after, upgrade: { ...upgrade, accepted } })

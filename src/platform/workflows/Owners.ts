@@ -67,12 +67,10 @@ const open = Effect.fnUntraced(function*(name: string, namespace: string, enqueu
   } satisfies Owner
 })
 
-/** Returns them by function and namespace. A cluster without transactions reads nothing. */
+/** Returns them by function and namespace. A cluster without bindings reads nothing. */
 export const find = Effect.fnUntraced(function*({ enqueue = readOnly, isWanted = () => true }: Options = {}) {
   const candidates = (yield* (yield* Catalog).list).toSorted((a, b) => a.name < b.name ? -1 : 1).flatMap((record) => {
-    const versions = record.versions.map(({ manifest }) => manifest).filter(({ options }) =>
-      options?.transactions === true
-    )
+    const versions = record.versions.map(({ manifest }) => manifest).filter(KvNames.hasTransactions)
     const namespaces = [...new Set(versions.flatMap(KvNames.namespacesOf))].sort()
     return namespaces.filter((namespace) => isWanted(record.name, namespace)).map((namespace) => ({
       record,

@@ -39,8 +39,8 @@ export type Operation<A> = Effect.Effect<A, NamespaceError, Platform>
 export interface Options {
   /** Is added to every key, so that several schemas can share a binding. */
   readonly prefix?: string | undefined
-  /** Makes `get`, `getEntry` and `keys` fail as `unavailable` rather than miss an acknowledged write. By default, a node
-   * that is cut off from the others reads its own copy. */
+  /** By default, a read sees every acknowledged write, or fails as `unavailable`. With `false`, a node that is cut off from
+   * the others reads its own copy, however old that is. */
   readonly consistent?: boolean | undefined
 }
 
@@ -172,7 +172,7 @@ const maxBulkKeys = 100
 const maxPageKeys = 1000
 
 /** Runs an effect as a transaction, which the operations on that binding join. Any failure rolls it back. After a
- * conflict, the effect runs again, so it must have no other effects. The function needs `"transactions": true`.
+ * conflict, the effect runs again, so it must have no other effects.
  *
  * `getEntry`, `touch`, listings, watches, conditions, `KvStore` and writes to other bindings fail as `invalid` inside it.
  *

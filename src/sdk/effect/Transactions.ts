@@ -46,8 +46,8 @@ const alone = (kv: Transactional): Operations => ({
   set: (...values) => kv.set(...values),
   touch: (...values) => kv.touch(...values),
   update: (...values) => kv.update(...values),
-  read: async (key, consistent) => (await kv.getWithMetadata(key, consistent ? { consistent } : undefined)).value,
-  readEntry: (key, consistent) => kv.getWithMetadata(key, consistent ? { consistent } : undefined),
+  read: async (key, consistent) => (await kv.getWithMetadata(key, { consistent })).value,
+  readEntry: (key, consistent) => kv.getWithMetadata(key, { consistent }),
   readAll: async (keys, consistent) => {
     const found = await kv.get(keys, { type: "text", consistent })
     return keys.map((key) => found.get(key))

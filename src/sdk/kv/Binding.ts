@@ -75,7 +75,7 @@ const written = (result: Operations.Result): KvLink.Written =>
   result._tag === "Written" ? result : Operations.reject(result)
 
 const readContent = async (send: Send, key: string): Promise<readonly [Content | undefined, string | null]> => {
-  const result = await send({ _tag: "Get", key })
+  const result = await send({ _tag: "Get", key, ...Operations.freshness() })
   if (result._tag === "Missing") return [undefined, null]
   return result._tag === "Found"
     ? [{ ...result, keepsLifetime: true, stored: {} }, result.version]
@@ -85,26 +85,11 @@ const readContent = async (send: Send, key: string): Promise<readonly [Content |
 const fingerprintOf = (content: Content | undefined): string | undefined =>
   content && Operations.fingerprint(content.value, content.metadata)
 
-/** Reads a key so that the result cannot be stale, without giving the key a new version. A consistent read would not do,
- * because it fails in some states in which writes succeed.
- *
- * The primary rejects a write only after all holders have accepted its batch, even an empty one. This node then knows the
- * current holders, so its next read has every write that was acknowledged before. */
-const readConfirmed = async (send: Send, key: string): ReturnType<typeof readContent> => {
-  const result = await send({ _tag: "Touch", key, ifVersion: Operations.noVersion, ttlMs: 1 })
-  if (result._tag !== "Failure" || result.reason !== "condition-failed") Operations.reject(result)
-  return readContent(send, key)
-}
-
 /** A write depends only on the content that was read, so a concurrent renewal neither fails it nor is undone by it. */
 const makeUpdater = (send: Send, now: () => number): Updates =>
   new Updater<Content | undefined>({
     now,
     read: (key) => readContent(send, key),
-    confirmation: {
-      read: (key) => readConfirmed(send, key),
-      isSame: (one, other) => fingerprintOf(one) === fingerprintOf(other)
-    },
     write: async (key, content, ifVersion, before) => {
       const fields = { ...content, _tag: content ? "Put" : "Delete", key, ifVersion, orContent: fingerprintOf(before) }
       const { version } = written(await send(fields, content?.value))
@@ -213,7 +198,7 @@ export const make = (binding: string, { extend, now = () => Date.now(), run }: S
         await Promise.all(key.map(async (each) => [toKey(each), await read(each, options, present)] as const))
       )
     }
-    const result = await send({ _tag: "Get", key: toKey(key), isConsistent: Boolean(options?.consistent) })
+    const result = await send({ _tag: "Get", key: toKey(key), ...Operations.freshness(options?.consistent) })
     if (result._tag === "Missing") return null
     return result._tag === "Found" ? present(result, decode) : Operations.reject(result)
   }

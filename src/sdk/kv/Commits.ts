@@ -191,5 +191,5 @@ export const assemble = (
 
 export const unrequested: Operations.Failure = Operations.failure(
   "invalid",
-  `the function has not asked for transactions: set "transactions": true in its function.json`
+  `the function forbids transactions: remove "transactions": false from its function.json`
 )

@@ -31,10 +31,8 @@ const updaterOf = (binding: Kv.Namespace): Updater<Buffer | null> => {
       const { value, version } = await kv.getWithMetadata(key, "arrayBuffer")
       return [value && Buffer.from(value), version]
     },
-    write: async (key, bytes, ifVersion, before) => {
-      // This only confirms that the key is missing. An existing one stays unchanged only if every call has failed.
-      if (bytes === null) await kv.delete(key, { ifVersion: null })
-      else if (bytes !== before) await kv.put(key, bytes, { ifVersion })
+    write: async (key, bytes, ifVersion) => {
+      await (bytes === null ? kv.delete(key, { ifVersion }) : kv.put(key, bytes, { ifVersion }))
     }
   })
   updaters.set(kv, updater)

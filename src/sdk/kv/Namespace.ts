@@ -13,8 +13,8 @@ export interface Values {
 
 /** The options of every read. */
 export interface ReadOptions {
-  /** Rejects with the code `unavailable` rather than miss an acknowledged write. By default, a node that is cut off from
-   * the others reads its own copy. */
+  /** By default, a read sees every acknowledged write, or rejects with the code `unavailable`. With `false`, a node that
+   * is cut off from the others reads its own copy, however old that is. */
   readonly consistent?: boolean | undefined
 }
 
@@ -173,8 +173,8 @@ export interface WatchOptions<Type = "text"> {
   readonly signal?: AbortSignal | undefined
 }
 
-/** A binding with transactions and watches. Every real binding is one, but only a function with `"transactions": true`
- * can use transactions. */
+/** A binding with transactions and watches. Every real binding is one, although a function can forbid transactions
+ * with `"transactions": false`. */
 export interface Transactional extends Binding {
   /** Yields a key's value, and then its latest value after each write, deletion or expiry. A missing key is null. It may
    * skip values, but never goes back. The value can have up to 64 KiB.

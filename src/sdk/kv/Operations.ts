@@ -111,12 +111,12 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
 
   checkSize("the value", size, _tag === "Put" ? KvLink.maxValueBytes : 0)
   // The usual read leaves the field out of its JSON.
-  const isConsistent = fields["isConsistent"] === true || undefined
+  const allowsStale = fields["allowsStale"] === true || undefined
   if (_tag === "List") {
     return {
       _tag,
       namespace,
-      isConsistent,
+      allowsStale,
       isReversed: fields["isReversed"] === true || undefined,
       withValues: fields["withValues"] === true || undefined,
       prefix: text("the prefix", prefix, KvLink.maxKeyBytes),
@@ -127,7 +127,7 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
   const key = parseKey(fields["key"])
   if (_tag === "Get") {
     const reserved = integer(maxBytes, 0, KvLink.maxValueBytes, "maxBytes is out of range")
-    return { _tag, namespace, key, isConsistent, maxBytes: reserved }
+    return { _tag, namespace, key, allowsStale, maxBytes: reserved }
   }
 
   const idempotencyKey = optionalText("the idempotency key", fields["idempotencyKey"], KvLink.maxIdempotencyKeyBytes)
@@ -172,6 +172,10 @@ export const lifetime = ({ expiration, expirationTtl }: Lifetime, now: () => num
   return { ttlMs, expiresAt }
 }
 
+/** The fields of a read. A gateway on 0.11.0 knows only `isConsistent`, which its own bundles turn off by default. */
+export const freshness = (consistent?: unknown): Omit<Fields, "_tag"> =>
+  consistent === false ? { allowsStale: true } : { isConsistent: true }
+
 const toCursor = (after: string): string => Buffer.from(after).toString("base64url")
 
 export const list = ({ after: start, consistent, cursor, limit, prefix, reverse, values }: ListOptions): Fields => {
@@ -179,7 +183,7 @@ export const list = ({ after: start, consistent, cursor, limit, prefix, reverse,
   if (after !== undefined && toCursor(after) !== cursor) invalid("the cursor must come from the previous page")
   return {
     _tag: "List",
-    isConsistent: Boolean(consistent),
+    ...freshness(consistent),
     prefix: prefix ?? "",
     after: after ?? (typeof start === "string" && start !== "" ? start : undefined),
     isReversed: reverse === true,

@@ -7,13 +7,8 @@
 import { KvError } from "./KvError.ts"
 
 export interface Store<State> {
+  /** Sees every write that was acknowledged before it began. */
   readonly read: (key: string) => Promise<readonly [state: State, version: string | null]>
-  /** Checks a batch that changes nothing, whose read may have been stale. Without it, `write` gets such a batch too. */
-  readonly confirmation?: {
-    /** Sees every write that was acknowledged before it began. */
-    readonly read: Store<State>["read"]
-    readonly isSame: (one: State, other: State) => boolean
-  }
   readonly write: (key: string, state: State, ifVersion: string | null, before: State) => Promise<unknown>
   /** In milliseconds. */
   readonly now: () => number
@@ -62,7 +57,7 @@ export class Updater<State> {
         const [next, result] = change(state)
         return [next, () => resolve(result)]
       } catch (error) {
-        // The error may depend on a stale read, or on earlier changes in the batch, so it too must wait for the write.
+        // The error may depend on earlier changes in the batch, so it too must wait for the write.
         return [state, () => reject(error)]
       }
     }
@@ -92,18 +87,9 @@ export class Updater<State> {
 
   /** Returns the functions that settle the batch's updates. */
   async #run(key: string, batch: ReadonlyArray<Waiting<State>>): Promise<ReadonlyArray<() => void>> {
-    const { confirmation, read, write } = this.#store
-    let draft = applyAll(batch, await read(key))
-    if (confirmation !== undefined && draft.state === draft.stored) {
-      // The second read is current, however busy the key is. If it differs, its result needs no further check.
-      const confirmed = await confirmation.read(key)
-      if (confirmation.isSame(confirmed[0], draft.stored)) return draft.outcomes
-      draft = applyAll(batch, confirmed)
-      if (draft.state === draft.stored) return draft.outcomes
-    }
-
-    await write(key, draft.state, draft.version, draft.stored)
-    return draft.outcomes
+    const { outcomes, state, stored, version } = applyAll(batch, await this.#store.read(key))
+    if (state !== stored) await this.#store.write(key, state, version, stored)
+    return outcomes
   }
 
   /** Settles a batch, or returns the updates to try again. */

@@ -1,6 +1,6 @@
 /** The key-value store on a table in memory. `Draft` and `Listing` decide each result, as they do on a node. */
 import * as KvLink from "../../contract/protocol/KvLink.ts"
-import type * as KvNames from "../../contract/protocol/KvNames.ts"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
 import { Draft } from "../../platform/kv/database/Draft.ts"
 import * as Listing from "../../platform/kv/database/Listing.ts"
 import * as Rows from "../../platform/kv/database/Rows.ts"
@@ -131,7 +131,7 @@ export class MemoryStore {
       if (user === undefined) return this.#apply(operation)
       // A real instance would have exited.
       if (this.isClosed) return new Promise(() => {})
-      if (operation._tag === "Commit" && user.options?.transactions !== true) return Commits.unrequested
+      if (operation._tag === "Commit" && !KvNames.hasTransactions(user)) return Commits.unrequested
 
       const fault = (changesData(operation) ? this.steps.take() : undefined) ?? this.#takeFault(operation)
       if (fault === undefined) return this.#apply(operation)
@@ -139,7 +139,7 @@ export class MemoryStore {
       return KvLink.failure(fault.code ?? "unavailable", "the test has made the store fail")
     }
     const awaitChange: Watch.Source["awaitChange"] = ({ key, version }, done) => {
-      const findFault = () => user && this.#takeFault({ _tag: "Get", namespace, key, isConsistent: true })
+      const findFault = () => user && this.#takeFault({ _tag: "Get", namespace, key })
       return this.#waiters.add({ path: Paths.of(namespace, key), version, done, findFault, drained })
     }
     const beginWait = () => this.#timeline.hold("waits")
@@ -158,7 +158,7 @@ export class MemoryStore {
     const { applied, code, cutOff, only = applied || code === "full" ? "writes" : undefined, times = Infinity } = fault
     if (times < 1 || only === (Operations.isRead(head) ? "writes" : "reads")) return undefined
 
-    const isLocal = (head._tag === "Get" || head._tag === "List") && head.isConsistent !== true
+    const isLocal = (head._tag === "Get" || head._tag === "List") && head.allowsStale === true
     const needsNoRoom = !Operations.isRead(head) && !changesData(head)
     if ((cutOff === true && isLocal) || (code === "full" && needsNoRoom)) return undefined
     return this.fault = { ...fault, times: times - 1 }

@@ -76,7 +76,7 @@ export interface StoreFault {
   readonly only?: "reads" | "writes" | undefined
   /** Whether a write takes effect although it fails, as it can with `unavailable`. */
   readonly applied?: boolean | undefined
-  /** Fails only writes and `consistent` reads, like a node that is cut off from the others. */
+  /** Fails everything but reads with `consistent: false`, like a node that is cut off from the others. */
   readonly cutOff?: boolean | undefined
 }
 

@@ -94,7 +94,7 @@ const describe = (name: string, settings: FunctionJson.Decoded, options: Options
     limits: limitsOf(limits),
     options: {
       kv: FunctionJson.bindingsOf(kv),
-      ...transactions === true && { transactions },
+      ...transactions !== undefined && { transactions },
       schedules: schedulesOf(settings),
       connections: {
         ...connections?.idleMs && { idleMs: connections.idleMs },

@@ -9,7 +9,6 @@ it("commits with one sync on each holder, and three requests", () => {
   onTestFinished(() => cluster.close())
   cluster.growTo(3)
   cluster.put(1, "key", "")
-  cluster.setTiebreaker(true)
   const [, caller = 0] = cluster.settle()
   cluster.world.runFor(10_000)
 

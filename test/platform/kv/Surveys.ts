@@ -59,7 +59,6 @@ export const survey = (
   peers,
   forgotten: new Set(),
   recovers: false,
-  wantsTiebreaker: latest.tiebreaker !== undefined,
   running: new Set(),
   expected: [],
   slow: new Set(),

@@ -6,7 +6,7 @@ import type * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 export interface Call {
   /** Whether pauses had left its node without any other holder. */
   isCutOff?: boolean
-  /** Whether it must be current even on a node that is cut off. */
+  /** Whether it must be current even on a node that is cut off, as every read must unless it asks for the local copy. */
   readonly isStrict?: boolean | undefined
   readonly kind: "get" | "put" | "delete" | "increment"
   readonly key: string
@@ -23,7 +23,7 @@ export interface Call {
 }
 
 export interface Outcome {
-  /** Whether the faults allowed two sides to write. */
+  /** Whether a recovery allowed two sides to write. */
   readonly mayDiverge: boolean
   readonly final: ReadonlyMap<string, string>
   /** How many deletions the store remembers in a conflict, and when each deletion ended. */

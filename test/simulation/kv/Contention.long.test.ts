@@ -40,7 +40,6 @@ const simulate = (seed: number, { cacheTtl, distancesMs, latencyMs }: Scenario) 
   const { world } = cluster
   cluster.growTo(4)
   cluster.put(1, "a", "0")
-  cluster.setTiebreaker(true)
   const holders = cluster.settle()
   if (latencyMs !== undefined) cluster.net.conditions.latency = [latencyMs, latencyMs + 1]
   useVirtualTimers(cluster)

@@ -13,7 +13,7 @@ describe("the key-value store", () => {
   it.each(["crash", "deposed-primary", "feigned-exit", "chaos", "power-failure"])(
     "keeps transactions strictly serializable through the step %s",
     async (name) => {
-      expect(await Histories.run({ seed: 1, size: 3, only: [name], transactions: true, tiebreaker: true })).toEqual([])
+      expect(await Histories.run({ seed: 1, size: 3, only: [name], transactions: true })).toEqual([])
     }
   )
 
@@ -24,7 +24,8 @@ describe("the key-value store", () => {
     }
   )
 
-  it.each(["partitions", "tie"])("refuses commits while it has no tiebreaker, through the step %s", async (name) => {
-    expect(await Histories.run({ seed: 1, size: 2, only: [name], transactions: true })).toEqual([])
-  })
+  it.each([[2, "first-use"], [4, "first-use"], [2, "forget"], [2, "feigned-exit"], [2, "tie"]] as const)(
+    "lets one side of %i nodes write through the step %s",
+    async (size, name) => expect(await Histories.run({ seed: 1, size, only: [name], transactions: true })).toEqual([])
+  )
 })

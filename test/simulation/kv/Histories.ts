@@ -5,15 +5,13 @@ import { KvCluster } from "./KvCluster.ts"
 import { limitsOf } from "./MemoryFile.ts"
 import * as Microtasks from "./Microtasks.ts"
 import type { Step } from "./Step.ts"
-import { steps } from "./Steps.ts"
+import { steps, useFirstWhileSplit } from "./Steps.ts"
 import { type Features, Workload } from "./Workload.ts"
 
 export interface Options extends Features {
   readonly seed: number
   readonly size?: number | undefined
   readonly only?: ReadonlyArray<string> | undefined
-  /** Turns the tiebreaker on for the whole history. */
-  readonly tiebreaker?: boolean | undefined
   readonly verbose?: boolean | undefined
 }
 
@@ -57,7 +55,7 @@ function* play(cluster: KvCluster, step: Step, { features, prefix, settled }: Ro
     if (key !== undefined) yield `[converges] ${key} is ${final.get(key)} and ${other.get(key)}`
   }
   for (const [key, value] of settled) if (final.get(key) !== value) yield `[durable] ${key} is ${final.get(key)}`
-  const mayDiverge = cluster.hasTiebreaker ? step.overridesTiebreaker === true : step.mayDiverge?.(size) === true
+  const mayDiverge = step.acceptsLoss === true
   // No history covers a key that was taken from an incomplete copy, so only its tombstone shows that it was deleted.
   const hasLostTombstones = mayDiverge && cluster.deletedAt.length > limitsOf(cluster.world).tombstones
   for (const [key, value] of final) {
@@ -75,13 +73,13 @@ function* play(cluster: KvCluster, step: Step, { features, prefix, settled }: Ro
   yield* load.watchers?.check(final, mayDiverge) ?? []
   yield* load.ledger?.check(final, mayDiverge) ?? []
   if (!mayDiverge) yield* load.wrongLifetimes
-  if (step.isSeamless?.(size, cluster.hasTiebreaker)) yield* load.failures.map((failure) => `[available] ${failure}`)
+  if (step.isSeamless?.(size)) yield* load.failures.map((failure) => `[available] ${failure}`)
   if (load.fewestCopies < (step.copies?.(size) ?? 0)) yield `[copies] a write was on ${load.fewestCopies} disks`
   yield* cluster.log.filter((line) => /task failed|operation failed/.test(line)).map((line) => `[defect] ${line}`)
 }
 
 const simulate = (
-  { only, seed, size = sizes[seed % sizes.length] ?? 3, tiebreaker, verbose, ...features }: Options
+  { only, seed, size = sizes[seed % sizes.length] ?? 3, verbose, ...features }: Options
 ): ReadonlyArray<string> => {
   const cluster = new KvCluster(seed)
   const choices = Object.entries<Step>(steps)
@@ -91,8 +89,8 @@ const simulate = (
   const violations: Array<string> = []
   try {
     cluster.growTo(size)
+    if (size > 1 && (only?.includes("first-use") ?? cluster.below(4) === 0)) useFirstWhileSplit(cluster)
     for (const [key, value] of settled) cluster.put(cluster.pick(cluster.running), key, value)
-    if (tiebreaker) cluster.setTiebreaker(true)
     while (played.length < stepsPerHistory && violations.length === 0 && choices.length > 0) {
       const [name, step] = cluster.pick(choices)
       cluster.log.push(`${(cluster.world.now / 1000).toFixed(3)} step ${name}`)

@@ -18,8 +18,6 @@ export const encode = (text: string, size = 0) => new TextEncoder().encode(text.
 export const decode = (value: Uint8Array) => new TextDecoder().decode(value).trimEnd()
 
 export class KvCluster extends Fleet {
-  /** When a firewall last refused connections. */
-  refusedAt = -Infinity
   readonly paused = new Set<number>()
   readonly resumedAt = new Map<number, number>()
   /** Names each machine's side, from the start of a partition until the cluster has settled. */
@@ -29,7 +27,6 @@ export class KvCluster extends Fleet {
   readonly deletedAt: Array<number> = []
   /** The keys that a recovery has taken from an incomplete copy. */
   readonly recovered = new Set<string>()
-  hasTiebreaker = false
 
   below(count: number): number {
     return Math.floor(this.world.random() * count)
@@ -89,8 +86,8 @@ export class KvCluster extends Fleet {
   }
 
   /** Returns the value, null or the failure. */
-  get(machine: number, key: string, within = namespace): string | null | Outcome {
-    const result = this.call(machine, { _tag: "Get", namespace: within, key })
+  get(machine: number, key: string, within = namespace, { allowsStale = false } = {}): string | null | Outcome {
+    const result = this.call(machine, { _tag: "Get", namespace: within, key, allowsStale })
     return result._tag === "Found" ? decode(result.value) : result._tag === "Missing" ? null : result
   }
 
@@ -118,14 +115,6 @@ export class KvCluster extends Fleet {
     const fiber = this.machine(machine).embed(Kv.use((kv) => kv.review(review)))
     const exit = fiber && this.world.join(fiber)
     return exit !== undefined && Exit.isSuccess(exit) ? exit.value : undefined
-  }
-
-  setTiebreaker(enabled: boolean): void {
-    this.heal()
-    const machine = this.pick(this.settle())
-    const isSet = () => this.request(machine, "/system/kv/tiebreaker", { enabled }, "PUT").status === 200
-    this.until("set the tiebreaker [available]", isSet)
-    this.hasTiebreaker = enabled
   }
 
   /** Runs `shoal kv recover`, which does nothing while the store is available. */

@@ -22,10 +22,6 @@ interface Entry extends Omit<Call, "endedAt" | "result"> {
   result: Result | undefined
 }
 
-/** Whether a commit failed only for lack of a tiebreaker. */
-export const isRefusal = (result: Outcome): boolean =>
-  result._tag === "Failure" && result.reason === "unavailable" && result.message.includes("need the tiebreaker")
-
 const toOperation = (change: Change): KvLink.Change => {
   const target = { namespace, key: change.key }
   if (change.kind === "put") return { _tag: "Put", ...target, value: encode(change.value) }
@@ -96,27 +92,20 @@ export class Ledger {
         continue
       }
 
-      const marker = call({ _tag: "Get", namespace, key: entry.name, isConsistent: true })
+      const marker = call({ _tag: "Get", namespace, key: entry.name })
       entry.result = marker._tag === "Found" ? { _tag: "Applied", version: marker.version } : { _tag: "Dropped" }
       this.#track(entry)
     }
   }
 
-  /** Returns the violations. If two sides could write, commits only have to be refused where they should be. */
+  /** Returns the violations. After a recovery that let two sides write, commits need not be in order. */
   *check(final: ReadonlyMap<string, string>, mayDiverge: boolean): Generator<string> {
     const calls = this.#entries.map((entry) => ({ ...entry, result: entry.result ?? { _tag: "Dropped" } as const }))
-    for (const { name, operation, result } of calls) {
-      if (operation._tag !== "Commit" || result._tag !== "Applied") continue
-
-      const layout = this.#layouts.get(result.version.slice(0, result.version.lastIndexOf(".")))
-      const isUnsafe = layout !== undefined && layout.tiebreaker === undefined && Layout.holders(layout).length > 1
-      if (isUnsafe) yield `[refused] ${name} applied in a term without a tiebreaker`
-    }
     if (!mayDiverge) yield* SerialOrder.check(calls, final)
 
     const cluster = this.#cluster
     const outcome = cluster.call(cluster.pick(cluster.running), { _tag: "Commit", namespace, checks: [], writes: [] })
-    if (outcome._tag !== "Written" && (cluster.hasTiebreaker || !isRefusal(outcome))) {
+    if (outcome._tag !== "Written") {
       yield `[available] a settled store answered a commit with ${JSON.stringify(outcome)}`
     }
   }
@@ -146,7 +135,7 @@ export class Ledger {
   #readConsistently(key: string): void {
     const { world } = this.#cluster
     const startedAt = world.now
-    const operation = { _tag: "Get", namespace, key, isConsistent: true } as const
+    const operation = { _tag: "Get", namespace, key } as const
     this.#host.run(operation, (outcome) => {
       if (outcome._tag === "Failure") return
       const call = { name: this.#name("read"), readings: [toReading(key, outcome)], changes: [] }
@@ -190,10 +179,7 @@ export class Ledger {
     }
     this.#entries.push(entry)
     this.#recordLayouts()
-    this.#host.run(operation, (outcome) => {
-      // An earlier attempt may have applied in another term.
-      if (!isRefusal(outcome)) this.#end(entry, outcome)
-    })
+    this.#host.run(operation, (outcome) => this.#end(entry, outcome))
   }
 
   #end(entry: Entry, outcome: Outcome): void {

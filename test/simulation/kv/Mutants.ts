@@ -24,8 +24,8 @@ const mutant = (
   }))
 })
 
-const withCommits = (tiebreaker: boolean, ...all: Array<Mutant>): ReadonlyArray<Mutant> =>
-  all.map((each) => ({ ...each, features: { transactions: true, tiebreaker } }))
+const withCommits = (...all: Array<Mutant>): ReadonlyArray<Mutant> =>
+  all.map((each) => ({ ...each, features: { transactions: true } }))
 
 /** The batch's checksum would stop some bugs before a caller could see them. */
 const unchecked: Edit = ["database/Copy", "isComplete && checksum !== undefined", "false"]
@@ -67,17 +67,40 @@ export const all: ReadonlyArray<Mutant> = [
   // Terms
   mutant("no-majority", "minority", 3, "minority", [
     "Quorum",
-    "mayContinue && isInformed",
+    "hasQuorum && isInformed",
     "isInformed"
   ]),
   mutant("restarted-holders-trusted", "stale-return", 3, "fresh", [
     "Quorum",
-    "mayContinue && isInformed",
-    "mayContinue"
+    "hasQuorum && isInformed",
+    "hasQuorum"
   ]),
-  mutant("exit-unnoticed", "two-crashes", 3, "available", ["Quorum", "exited.includes(seat.copy)", "false"]),
-  mutant("tie-unbroken", "tie", 2, "tie", ["Majority", " && winsTies", ""]),
-  mutant("absent-holder-votes", "tie", 3, "tie", ["Layout", "layout.tiebreaker === undefined ?", "true ?"]),
+  mutant("tie-unbroken", "tie", 2, "tie", ["Majority", " && present[0] === Layout.tiebreakerOf(layout)", ""]),
+  mutant("absent-holder-votes", "tie", 3, "tie", [
+    "Majority",
+    "present = layout.active",
+    "present = Layout.holders(layout)"
+  ]),
+  mutant("both-halves-create", "first-use", 2, "founding", ["Founding", "Number(votes[0] === true)", "1"]),
+  mutant("forgotten-node-excused", "forget", 2, "durable", [
+    "Quorum",
+    `isGivenUp(survey, seat) ? "excused"`,
+    `isForgotten(survey, seat) ? "excused"`
+  ], [
+    "../admin/KvRoutes",
+    "|| !isAwaited",
+    "|| true"
+  ]),
+  mutant("fenced-before-expiry", "crash", 3, "read-pause", [
+    "Holder",
+    "return Effect.suspend(() => Effect.sleep(Math.max(0, contacts.revoke(revocation) - store.now()))).pipe(",
+    "return Effect.map(local.disk.prepare(payload), local.update).pipe(Effect.tap(() => Effect.sleep(Math.max(0, contacts.revoke(revocation) - store.now()))),"
+  ], [
+    "Holder",
+    "    Effect.andThen(() => Effect.map(local.disk.prepare(payload), local.update)),\
+    ",
+    ""
+  ]),
   mutant("last-batch-not-shared", "crash", 3, "converges", unchecked, ["TermChange", "current.every(isEqual)", "true"]),
   mutant("no-fencing", "deposed-primary", 3, "atomic", unchecked, [
     "database/Copy",
@@ -87,12 +110,12 @@ export const all: ReadonlyArray<Mutant> = [
   mutant("no-handover", "replacement", 1, "handover", ["Kv", "departure = kind", "return Effect.void"]),
   // Large, busy and slow stores
   mutant("log-unused", "short-absence", 3, "recovery", ["ChangedPaths", "if (!hasChangeLog)", "if (true)"]),
-  mutant("own-log-only", "short-absence", 2, "recovery", [
+  mutant("own-log-only", "short-divergence", 2, "recovery", [
     "ChangedPaths",
     "paths, fork.theirs",
     "new Set(), fork.theirs"
   ]),
-  mutant("log-trusted-in-merge", "truncated-log", 2, "durable", [
+  mutant("log-trusted-in-merge", "short-divergence", 2, "durable", [
     "ChangedPaths",
     "return ours === theirs",
     "return true"
@@ -160,29 +183,14 @@ export const all: ReadonlyArray<Mutant> = [
   ]),
   mutant("needs-twice-the-room", "uneven-disks", 3, "converges", ["Footprint", "Math.min(atMost, measured)", "atMost"]),
   // Calls
-  mutant("update-unconfirmed", "minority", 3, "strict", [
-    "../../sdk/kv/Updater",
-    "await confirmation.read(key)",
-    "await read(key)"
-  ]),
-  mutant("update-not-read-again", "minority", 3, "strict", [
-    "../../sdk/kv/Updater",
-    "confirmation.isSame(confirmed[0], draft.stored)",
-    "true"
-  ]),
+  mutant("stale-by-default", "minority", 3, "strict", ["Client", "operation.allowsStale === true", "true"]),
   mutant("consistent-without-lease", "minority", 3, "strict", ["Holder", "watch.lease !== undefined", "true"]),
-  mutant("exit-trusted-forever", "hidden-restart", 3, "strict", ["Contacts", ` && response._tag === "Gone"\n`, "\n"]),
   mutant("lease-trusts-exit", "feigned-exit", 3, "strict", [
     "Contacts",
-    "Majority.count(layout,",
-    "Majority.count({ ...layout, tiebreaker: undefined },"
+    "contact !== undefined && contact.promised",
+    `contact?.response._tag === "Gone" || contact !== undefined && contact.promised`
   ]),
-  mutant("exited-lease-not-awaited", "feigned-exit", 3, "strict", ["Coordinator", "trustsExits && ", ""]),
-  mutant("refusal-taken-for-exit", "refused", 3, "fresh", ["Coordinator", ", confirmsExit: true", ""], [
-    "StoreView",
-    "PeerClient.hasExited(error)",
-    `isUnreachable(error) && error.reason === "Refused"`
-  ]),
+  mutant("lease-not-awaited", "feigned-exit", 3, "strict", ["Holder", "contacts.revoke(revocation) -", "0 -"]),
   mutant("renewal-ignored", "crash", 3, "lifetime", [
     "database/Draft",
     "metadata: live.metadata, expiresAt }",
@@ -201,8 +209,8 @@ export const all: ReadonlyArray<Mutant> = [
   mutant("no-receipts", "crash", 3, "once", ["database/Draft", "receipt?.number === number", "number === 0"]),
   mutant("lease-never-expires", "freeze", 3, "fresh", ["Contacts", "leaseMs = 3000", "leaseMs = 3e6"], [
     "Holder",
-    "contacts.leasedUntil(payload.unfenced)",
-    "0"
+    "contacts.revoke(revocation) -",
+    "0 -"
   ]),
   mutant("lease-unchecked", "freeze", 3, "fresh", ["database/Copy", "at >= lease.until", "false"]),
   mutant("lease-overstated", "freeze", 3, "fresh", [
@@ -245,7 +253,6 @@ export const all: ReadonlyArray<Mutant> = [
   ].map((each) => ({ ...each, features: { watches: true } })),
   // Commits
   ...withCommits(
-    true,
     mutant("first-check-only", "crash", 3, "serializable", [
       "database/Draft",
       "checks.findIndex(",
@@ -272,9 +279,5 @@ export const all: ReadonlyArray<Mutant> = [
       "receipt?.number === number",
       "receipt?.number === number && !writes.some(({ _tag }) => _tag === \"Commit\")"
     ])
-  ),
-  ...withCommits(
-    false,
-    mutant("commit-without-tiebreaker", "partitions", 2, "refused", ["database/Draft", "mayDiverge === true", "false"])
   )
 ]

@@ -15,12 +15,10 @@ export interface Scene {
 
 export interface Step {
   readonly minSize?: number
-  /** Whether the manual allows two sides to write. */
-  readonly mayDiverge?: (size: number) => boolean
-  /** Whether it allows that even with a tiebreaker, because the operator gives up a copy. */
-  readonly overridesTiebreaker?: boolean
+  /** Whether the operator runs `shoal kv recover`. Only then may two sides write, and their merge must report what it drops. */
+  readonly acceptsLoss?: boolean
   /** Whether no call may fail. */
-  readonly isSeamless?: (size: number, hasTiebreaker: boolean) => boolean
+  readonly isSeamless?: (size: number) => boolean
   /** The disks that must have each acknowledged write. */
   readonly copies?: (size: number) => number
   readonly run: (scene: Scene) => void
@@ -29,7 +27,7 @@ export interface Step {
 export const always = () => true
 export const withPeers = (size: number) => size > 1
 /** A pair stops writing while its tiebreaker is down. */
-export const withSurvivors = (size: number, hasTiebreaker: boolean) => size > (hasTiebreaker ? 2 : 1)
+export const withSurvivors = (size: number) => size > 2
 export const lessOne = (size: number) => Math.min(3, size - 1)
 
 export const expect = (isTrue: boolean, violation: string): void => {
@@ -48,6 +46,15 @@ export const expectWrite = (cluster: KvCluster, machine: number, withinMs: numbe
 
 export const othersThan = (cluster: KvCluster, ...machines: ReadonlyArray<number>) =>
   cluster.running.filter((machine) => !machines.includes(machine))
+
+/** Has the operator recover the store on a machine that is cut off, unless it can write anyway. */
+export const continueAlone = (cluster: KvCluster, machine: number): void => {
+  cluster.until("continue alone [available]", () => {
+    cluster.request(machine, "/system/kv/recover", {})
+    const status = cluster.review(machine)
+    return status !== undefined && status.obstacle === undefined && write(cluster, machine)._tag === "Written"
+  })
+}
 
 /** Deletes more old keys than the store keeps tombstones for. */
 export const deleteSome = ({ cluster, settled }: Scene, machine: number): void => {

@@ -1,10 +1,12 @@
 /** The faults and changes of a history. Each step starts on a settled cluster, and leaves every machine able to join. */
+import { type KvCluster } from "./KvCluster.ts"
 import { leaseMs } from "../../../src/platform/kv/Contacts.ts"
 import { addressesOf } from "../lifecycle/SimMachine.ts"
 import { selectState } from "./KvCluster.ts"
 import { placements } from "./Placements.ts"
 import {
   always,
+  continueAlone,
   deleteSome,
   expect,
   expectWrite,
@@ -46,11 +48,40 @@ const causeChaos = ({ cluster, wait }: Scene): void => {
   cluster.start(all.filter((machine) => !cluster.machine(machine).isRunning))
 }
 
-const breakTies = ({ cluster }: Scene): Disposable => {
-  if (cluster.hasTiebreaker) return { [Symbol.dispose]: () => {} }
+/** Puts a firewall that rejects packets between two sides. It also blocks gossip, so each believes that the other has
+ * exited. */
+const wallOff = (cluster: KvCluster, side: ReadonlyArray<number>): void => {
+  cluster.split(side)
+  for (const from of othersThan(cluster, ...side).flatMap(addressesOf)) {
+    for (const to of side.flatMap(addressesOf)) cluster.net.reject(from, to)
+  }
+}
 
-  cluster.setTiebreaker(true)
-  return { [Symbol.dispose]: () => cluster.setTiebreaker(false) }
+const separate = (cluster: KvCluster, side: ReadonlyArray<number>): void =>
+  cluster.below(2) === 0 ? cluster.split(side) : wallOff(cluster, side)
+
+/** Reads through the machines for the length of a change of term, none of which may wait. */
+const expectReads = (cluster: KvCluster, machines: ReadonlyArray<number>): void => {
+  for (let left = 40; left > 0; left--) {
+    const began = cluster.world.now
+    cluster.get(cluster.pick(machines), "probe", "probes")
+    expect(cluster.world.now < began + 300, `[read-pause] a read took ${cluster.world.now - began} ms`)
+    cluster.world.runFor(100)
+  }
+}
+
+/** Splits a cluster that has no store yet, and uses it on every node. */
+export const useFirstWhileSplit = (cluster: KvCluster): void => {
+  const all = cluster.shuffle(cluster.running)
+  separate(cluster, all.slice(0, all.length >> 1))
+  cluster.world.runFor(cluster.pick([0, 3000, 15_000]))
+  const increment = (machine: number) =>
+    cluster.call(machine, { _tag: "Increment", namespace: "probes", key: "uses", by: 1 })
+  const counts = [...all, ...all].map(increment).flatMap((result) => result._tag === "Written" ? [result.count] : [])
+  expect(new Set(counts).size === counts.length, `[founding] both sides created a store, and counted ${counts}`)
+  cluster.heal()
+  cluster.until("use the store [available]", () => write(cluster, cluster.pick(all))._tag === "Written")
+  cluster.settle()
 }
 
 export const steps = {
@@ -60,9 +91,15 @@ export const steps = {
     run: ({ cluster, holders, load, wait }) => {
       const victim = cluster.pick(holders)
       cluster.crash([victim])
-      // With a tiebreaker, the next term waits for the victim's lease.
-      const withinMs = cluster.hasTiebreaker ? 2000 + leaseMs : 2000
-      if (holders.length > 2 && cluster.below(2) === 0) expectWrite(cluster, cluster.pick(cluster.running), withinMs)
+      // The next term waits for the victim's lease.
+      const withinMs = 500 + leaseMs
+      if (holders.length > 2) {
+        cluster.pick([
+          () => expectWrite(cluster, cluster.pick(cluster.running), withinMs),
+          () => expectReads(cluster, holders.filter((machine) => machine !== victim)),
+          () => {}
+        ])()
+      }
       wait(5000)
       cluster.start([victim])
       load.probe(victim)
@@ -96,42 +133,32 @@ export const steps = {
       wait(200)
     }
   },
-  /** The last holder saw the others exit. Once it has restarted, it must wait for them. */
+  /** Two holders crash, perhaps before a term has started without the first. */
   "two-crashes": {
     minSize: 3,
-    run: (scene) => {
-      const { cluster, holders, wait } = scene
-      const [first = 0, second = 0, last = 0] = cluster.shuffle(holders)
+    run: ({ cluster, holders, wait }) => {
+      const [first = 0, second = 0] = cluster.shuffle(holders)
       cluster.crash([first])
       wait(2000)
       cluster.crash([second])
-      // With a tiebreaker, it may have to wait for them anyway.
-      if (cluster.hasTiebreaker) wait(8000)
-      else deleteSome(scene, last)
-      if (cluster.running.length === 1 && !cluster.hasTiebreaker) {
-        cluster.crash([last])
-        cluster.start([last])
-        expect(write(cluster, last)._tag === "Failure", "[minority] a restarted holder wrote alone")
-      }
+      wait(8000)
       cluster.start([first, second])
     }
   },
   /** Two holders crash, and restart where the survivor cannot reach them. */
   "hidden-restart": {
     minSize: 3,
-    mayDiverge: always,
     run: ({ cluster, holders }) => {
       if (cluster.running.length > 3) return
       const [survivor = 0, ...others] = cluster.shuffle(holders)
       cluster.crash(others)
-      if (cluster.hasTiebreaker) cluster.world.runFor(5000)
-      else cluster.settle()
+      cluster.world.runFor(5000)
       cluster.split([survivor])
       cluster.start(others)
       cluster.world.runFor(5000)
       if (write(cluster, cluster.pick(others))._tag !== "Written") return
 
-      const result = cluster.call(survivor, { _tag: "Get", namespace: "probes", key: "probe", isConsistent: true })
+      const result = cluster.call(survivor, { _tag: "Get", namespace: "probes", key: "probe" })
       expect(result._tag === "Failure", "[strict] a consistent read ignored the side that wrote")
     }
   },
@@ -139,12 +166,10 @@ export const steps = {
   "stale-return": {
     minSize: 2,
     run: ({ cluster, holders, load, wait }) => {
-      // A node that has answered pings behind a firewall is not believed to exit for a while. See `ExitCheck`.
-      cluster.world.runFor(Math.max(0, cluster.refusedAt + 31_000 - cluster.world.now))
       const order = cluster.shuffle(holders)
       for (const victim of order) {
         cluster.crash([victim])
-        if (cluster.running.length > (cluster.hasTiebreaker ? 1 : 0)) cluster.settle()
+        if (cluster.running.length > 1) cluster.settle()
         else if (cluster.running.length > 0) cluster.world.runFor(5000)
         cluster.world.runFor(1500)
       }
@@ -164,7 +189,8 @@ export const steps = {
       cluster.split(side)
       expect(write(cluster, cluster.pick(side))._tag === "Failure", "[minority] a minority wrote")
       for (const [key, value] of [...settled].slice(0, 1)) {
-        expect(cluster.get(cluster.pick(side), key) === value, "[available] a minority could not read")
+        const found = cluster.get(cluster.pick(side), key, undefined, { allowsStale: true })
+        expect(found === value, "[available] a minority could not read its own copy")
       }
       deleteSome(scene, other)
       load.probe(alone)
@@ -173,7 +199,6 @@ export const steps = {
   },
   partitions: {
     minSize: 2,
-    mayDiverge: (size) => size === 2,
     run: ({ cluster, wait }) => {
       for (let left = 1 + cluster.below(3); left > 0; left--) {
         const count = cluster.pick([2, 2, 3])
@@ -205,19 +230,14 @@ export const steps = {
         cluster.world.runFor(250)
       }
       wait(6000)
-      cluster.refusedAt = cluster.world.now
     }
   },
-  /** A firewall also blocks gossip, so each side believes that the other has exited. */
   "feigned-exit": {
     minSize: 2,
-    run: (scene) => {
-      const { cluster, holders, load, wait } = scene
-      using _ = breakTies(scene)
+    run: ({ cluster, holders, load, wait }) => {
       const victim = cluster.pick(holders)
       const others = othersThan(cluster, victim)
-      cluster.split([victim])
-      for (const from of others.flatMap(addressesOf)) for (const to of addressesOf(victim)) cluster.net.reject(from, to)
+      wallOff(cluster, [victim])
       for (let left = 20; left > 0; left--) {
         load.burst()
         load.probe(victim)
@@ -362,51 +382,50 @@ export const steps = {
       skew.offset = 0
     }
   },
-  /** The operator gives up nodes that are still running. */
+  /** Plays its fault before the store exists. See `useFirstWhileSplit`. */
+  "first-use": { minSize: 2, run: ({ wait }) => wait(1000) },
+  /** The operator forgets nodes that are still running, on both sides of a partition. */
+  forget: {
+    minSize: 2,
+    run: ({ cluster, holders, wait }) => {
+      const all = cluster.running
+      const side = [cluster.pick(holders), ...othersThan(cluster, ...holders).filter(() => cluster.below(2) === 0)]
+      separate(cluster, side)
+      for (let left = 3; left > 0; left--) {
+        cluster.world.runFor(6000)
+        for (const machine of cluster.shuffle(all)) {
+          for (const other of all.filter((each) => side.includes(each) !== side.includes(machine))) {
+            cluster.request(machine, "/system/forget", { name: cluster.machine(other).name })
+          }
+        }
+      }
+      wait(3000)
+      cluster.heal()
+      // Gossip does not look for forgotten nodes.
+      cluster.crash(side)
+      cluster.start(side)
+    }
+  },
+  /** The operator recovers the store without nodes that are still running. */
   "two-sides": {
     minSize: 2,
-    mayDiverge: always,
-    overridesTiebreaker: true,
+    acceptsLoss: true,
     run: (scene) => {
       const { cluster, holders, wait } = scene
       const [alone = 0, other = 0] = cluster.shuffle(holders)
       cluster.split([alone])
-      const continueOn = (machine: number) =>
-        cluster.until("continue alone [available]", () => {
-          const status = cluster.review(machine)
-          const missing = status?.holders.filter(({ state }) => state === "missing")
-          for (const { node: name } of missing ?? []) cluster.request(machine, "/system/forget", { name })
-          return missing?.length === 0
-        })
-      continueOn(alone)
-      const writer = cluster.pick([alone, other])
-      // Half of a pair must not write without the tiebreaker, until it has given up the other half too.
-      if (writer === other && cluster.hasTiebreaker && holders.length === 2) continueOn(other)
-      deleteSome(scene, writer)
+      for (const machine of [alone, other]) continueAlone(cluster, machine)
+      deleteSome(scene, cluster.pick([alone, other]))
       wait(3000)
       cluster.heal()
       wait(5000)
-      // Gossip does not look for forgotten nodes.
-      cluster.crash([alone])
-      cluster.start([alone])
     }
   },
-  chaos: {
-    mayDiverge: always,
-    run: causeChaos
-  },
-  "exact-chaos": {
-    run: (scene) => {
-      using _ = breakTies(scene)
-      causeChaos(scene)
-    }
-  },
+  chaos: { run: causeChaos },
   /** Two holders are left, and lose contact. The third may then return to either side. */
   tie: {
     minSize: 2,
-    run: (scene) => {
-      const { cluster, holders, wait } = scene
-      using _ = breakTies(scene)
+    run: ({ cluster, holders, wait }) => {
       const [first = 0, second = 0, ...third] = cluster.shuffle(holders)
       const spares = othersThan(cluster, ...holders)
       cluster.stop(spares)

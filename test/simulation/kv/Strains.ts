@@ -4,7 +4,17 @@ import type { Outcome } from "../../../src/platform/kv/Client.ts"
 import type { CopyState } from "../../../src/platform/kv/CopyState.ts"
 import { encode, type KvCluster, selectState } from "./KvCluster.ts"
 import { healthy, limitsOf } from "./MemoryFile.ts"
-import { always, deleteSome, expect, expectWrite, lessOne, othersThan, type Step, withSurvivors } from "./Step.ts"
+import {
+  always,
+  continueAlone,
+  deleteSome,
+  expect,
+  expectWrite,
+  lessOne,
+  othersThan,
+  type Step,
+  withSurvivors
+} from "./Step.ts"
 
 /** Outside the checked namespace. */
 const namespace = "bulk"
@@ -56,7 +66,7 @@ const countRows = (cluster: KvCluster, ...commands: ReadonlyArray<string>): (mac
 
 /** Of two holders that have lost contact, only the tiebreaker writes. */
 const writerOf = (cluster: KvCluster, preferred: number, other: number): number => {
-  if (!cluster.hasTiebreaker || cluster.running.length > 2) return preferred
+  if (cluster.running.length > 2) return preferred
 
   const state = cluster.machine(other).storage.kv.database?.prepare(selectState).get()?.["json"]
   const { copy, layout }: CopyState = JSON.parse(String(state))
@@ -133,8 +143,7 @@ export const strains = {
   /** The last holder to stop has lost rows, and is the first to start. */
   "lone-damage": {
     minSize: 2,
-    mayDiverge: always,
-    overridesTiebreaker: true,
+    acceptsLoss: true,
     run: ({ cluster, load }) => {
       const all = cluster.shuffle(cluster.running)
       const [last = 0, ...others] = all
@@ -157,8 +166,7 @@ export const strains = {
   /** The same, but the outdated holders are back first, and have no log to catch up from. */
   "damaged-source": {
     minSize: 2,
-    mayDiverge: always,
-    overridesTiebreaker: true,
+    acceptsLoss: true,
     run: ({ cluster, load }) => {
       const [last = 0, ...others] = cluster.shuffle(cluster.running)
       if (others.length > 2) return
@@ -196,10 +204,9 @@ export const strains = {
       }
     }
   },
-  /** A holder is cut off for a while. On two nodes, both sides write. */
+  /** A holder is cut off for a while. */
   "short-absence": {
     minSize: 2,
-    mayDiverge: (size) => size === 2,
     run: (scene) => {
       const { cluster, holders, wait } = scene
       const [away = 0, other = 0] = cluster.shuffle(holders)
@@ -223,7 +230,6 @@ export const strains = {
   /** The logs lose entries while a holder is away, as they do while 0.8.0 writes to the files. */
   "truncated-log": {
     minSize: 2,
-    mayDiverge: (size) => size === 2,
     run: (scene) => {
       const { cluster, holders, wait } = scene
       const [away = 0, other = 0] = cluster.shuffle(holders)
@@ -236,15 +242,42 @@ export const strains = {
       for (const machine of holders) cluster.machine(machine).storage.kv.database?.exec(damage)
     }
   },
+  /** Two sides write after a recovery, and their logs may lose entries before they meet again. */
+  "short-divergence": {
+    minSize: 2,
+    acceptsLoss: true,
+    run: (scene) => {
+      const { cluster, holders, wait } = scene
+      if (holders.length !== 2) return
+      const [away = 0, other = 0] = cluster.shuffle(holders)
+      grow(cluster, other)
+      const compared = countRows(cluster, "compare", "verify")
+      cluster.split([away])
+      for (const machine of holders) continueAlone(cluster, machine)
+      deleteSome(scene, other)
+      wait(5000)
+
+      const isDamaged = cluster.below(2) === 0
+      for (const machine of isDamaged ? holders : []) {
+        cluster.machine(machine).storage.kv.database?.exec("DELETE FROM changes WHERE position % 3 = 0")
+      }
+      cluster.heal()
+      cluster.settle()
+      const rows = compared(away) + compared(other)
+      const isLogShort = limitsOf(cluster.world).logBytes < 2 ** 20
+      expect(isDamaged || isLogShort || rows < bulkKeys, `[recovery] a short divergence cost ${rows} rows`)
+    }
+  },
   /** Without their logs, two sides compare every key. */
   "long-merge": {
     minSize: 2,
-    mayDiverge: (size) => size === 2,
+    acceptsLoss: true,
     run: ({ cluster, holders }) => {
-      if (holders.length !== 2 || cluster.hasTiebreaker) return
+      if (holders.length !== 2) return
       grow(cluster, cluster.pick(holders))
       cluster.split(holders.slice(1))
       cluster.world.runFor(15_000)
+      for (const machine of holders) continueAlone(cluster, machine)
       const label = String(cluster.world.now)
       for (const machine of holders) {
         cluster.put(machine, `side ${machine}`, label, { namespace })
@@ -258,7 +291,7 @@ export const strains = {
       for (let left = 20; left > 0; left--) {
         const machine = cluster.pick(holders)
         const began = cluster.world.now
-        const found = cluster.get(machine, `side ${machine}`, namespace)
+        const found = cluster.get(machine, `side ${machine}`, namespace, { allowsStale: true })
         expect(cluster.world.now < began + 5000, "[available] a read waited for a long merge")
         expect(found === label, `[fresh] a side's own write is ${JSON.stringify(found)}`)
         cluster.world.runFor(500)

@@ -7,7 +7,7 @@ import type { KvError } from "../../../src/sdk/kv/KvError.ts"
 import * as TestBinding from "../../sdk/kv/TestBinding.ts"
 import type { Call } from "./Checker.ts"
 import { decode, encode, type KvCluster, namespace } from "./KvCluster.ts"
-import { isRefusal, Ledger } from "./Ledger.ts"
+import { Ledger } from "./Ledger.ts"
 import * as Lifetimes from "./Lifetimes.ts"
 import * as Microtasks from "./Microtasks.ts"
 import { Watchers } from "./Watchers.ts"
@@ -68,7 +68,7 @@ export class Workload {
   /** Reads the busy keys through one node. */
   probe(machine: number): void {
     for (const name of ["counter", "register"]) this.#send({ _tag: "Get", ...this.#target(name) }, undefined, machine)
-    this.#send({ _tag: "Get", ...this.#target("register"), isConsistent: true }, undefined, machine)
+    this.#send({ _tag: "Get", ...this.#target("register"), allowsStale: true }, undefined, machine)
     this.#update("get", machine)
   }
 
@@ -111,7 +111,7 @@ export class Workload {
       () => this.#send({ _tag: "Increment", ...this.#target("retried"), by: 1, idempotencyKey: label }, readBack),
       () => this.#send(put("register"), readBack),
       cluster.pick([
-        () => this.#send({ _tag: "Get", ...this.#target(cluster.pick(["counter", "register"])), isConsistent: true }),
+        () => this.#send({ _tag: "Get", ...this.#target(cluster.pick(["counter", "register"])), allowsStale: true }),
         () => this.#update("get"),
         () => this.#update("increment")
       ]),
@@ -162,7 +162,7 @@ export class Workload {
       const startedAt = cluster.world.now
       return post(machine, (result) => {
         if (hasEnded || this.#pending < 0) return
-        if (result._tag === "Failure" && result.reason === "unavailable" && !isRefusal(result)) {
+        if (result._tag === "Failure" && result.reason === "unavailable") {
           return void this.failures.push(`a call through n${machine} at ${startedAt}: ${result.message}`)
         }
 
@@ -187,7 +187,7 @@ export class Workload {
       endedAt: Infinity,
       value: operation._tag === "Put" ? decode(operation.value) : null,
       ifVersion: operation._tag === "Put" ? operation.ifVersion : undefined,
-      isStrict: operation._tag === "Get" && operation.isConsistent
+      isStrict: operation._tag === "Get" && operation.allowsStale !== true
     }
     const repeat = this.#start((machine, end) => cluster.post(machine, operation, end), (result, ending) => {
       Object.assign(call, ending)
@@ -238,7 +238,7 @@ export class Workload {
     const cluster = this.#cluster
     const startedAt = cluster.world.now
     const isStrict = cluster.below(2) === 0
-    const listing = { _tag: "List", namespace, prefix, limit: 20, isConsistent: isStrict } as const
+    const listing = { _tag: "List", namespace, prefix, limit: 20, allowsStale: !isStrict } as const
     this.#start((machine, end) => cluster.post(machine, listing, end), (page, ending) => {
       if (page._tag !== "Page") return
       const found = new Map(page.keys.map(({ key, metadata = "null" }) => [key, JSON.parse(metadata)]))

@@ -1,6 +1,6 @@
 /** Checks histories of the key-value store over many seeds.
  *
- * Usage: npm run sim -- kv [--seeds 1000] [--from 1] [--size NODES] [--only STEP,...] [--transactions] [--tiebreaker]
+ * Usage: npm run sim -- kv [--seeds 1000] [--from 1] [--size NODES] [--only STEP,...] [--transactions]
  *   [--watches] [--verbose] */
 import process from "node:process"
 import { parseArgs } from "node:util"
@@ -14,7 +14,6 @@ const { values } = parseArgs({
     only: { type: "string" },
     transactions: { type: "boolean" },
     watches: { type: "boolean" },
-    tiebreaker: { type: "boolean" },
     verbose: { type: "boolean" }
   }
 })

@@ -19,8 +19,8 @@ export interface Mutant {
   readonly only: string
   /** For `maps` and `kv`, the number of members, if the bug needs a certain one. */
   readonly size?: number | undefined
-  /** For `kv`, whether the history has commits, the tiebreaker and watches. */
-  readonly features?: Partial<Record<"tiebreaker" | "transactions" | "watches", boolean>> | undefined
+  /** For `kv`, whether the history has commits and watches. */
+  readonly features?: Partial<Record<"transactions" | "watches", boolean>> | undefined
   /** The property whose check must fail. */
   readonly violates: string
 }

@@ -252,7 +252,7 @@ const slowest = [
   seeded("sweeps:jobs", "jobs "),
   seeded("sweeps:fuzz", "fuzz --seed="),
   seeded("sweeps:kv-histories", "kv --from="),
-  seeded("sweeps:kv-transactions", "kv --transactions --tiebreaker --from="),
+  seeded("sweeps:kv-transactions", "kv --transactions --from="),
   seeded("sweeps:kv-watches", "kv --watches --from="),
   seeded("sweeps:kv-refused-commits", "kv --transactions --seeds=200 --from="),
   seeded("sweeps:replicated-contract", "replicated --seeds=2000 --from="),

@@ -14,6 +14,10 @@ export const tickOf = (sequence: number): number => Math.max(origin, sequence - 
  * exhaust the range. */
 export const sequenceAt = (millis: number): number => Math.min(origin + Math.floor(millis) * tick, Reign.limit - origin)
 
+/** Converts a sequence number to Unix time. One that came from a counter has none. */
+export const timeOf = (sequence: number): number | undefined =>
+  sequence < origin ? undefined : Math.floor((sequence - origin) / tick)
+
 /** Returns the sequence number for an ordinary write: the tick for `now` or the first tick after `latest`, whichever
  * is higher. */
 export const advance = ({ latest, now }: { readonly latest: number; readonly now: number }): number =>

@@ -18,6 +18,7 @@ import type * as Facts from "./Facts.ts"
 import * as Findings from "./Findings.ts"
 import * as GroupCheck from "./GroupCheck.ts"
 import * as JobCheck from "./JobCheck.ts"
+import * as KvPairCheck from "./KvPairCheck.ts"
 import * as LazyWorkflowCheck from "./LazyWorkflowCheck.ts"
 import * as LinkProbe from "./LinkProbe.ts"
 import * as PeerProbe from "./PeerProbe.ts"
@@ -92,6 +93,7 @@ export const make = Effect.fnUntraced(function*({ requiresToken }: Options) {
         ...GroupCheck.separations(yield* VersionsInUse.filter(separated)),
         ...yield* JobCheck.examine(jobs, (yield* Catalog).isRemoved),
         ...yield* LazyWorkflowCheck.examine,
+        ...yield* KvPairCheck.examine,
         ...listeners,
         ...ofCalls,
         ...WorkCheck.examine(ledger, { now, unixNow }, find),

@@ -23,8 +23,6 @@ export interface Conditions {
   readonly blobs: ReadonlyArray<string>
   /** Whether the sequence numbers after the previous one are reserved, so that they need not follow the clock. */
   readonly isReserved?: boolean
-  /** Whether another side may write too. The merge works key by key, so it could tear a commit apart. */
-  readonly mayDiverge?: boolean
 }
 
 /** Lets a retry return the results of its first attempt. It is replicated with the writes. */
@@ -50,10 +48,6 @@ const receiptBytes = 256
 const textOf = ({ value }: Row): string => Buffer.from(value.buffer, value.byteOffset, value.length).toString()
 const encoder = new TextEncoder()
 
-const noTiebreaker = failure(
-  "unavailable",
-  `transactions need the tiebreaker: deploy a function with "transactions": true, or run \`shoal kv tiebreaker on\``
-)
 const claimed = {
   ...failure("overloaded", "another transaction has reserved a key for a moment; try again"),
   isClaimed: true
@@ -198,9 +192,7 @@ export class Draft {
   }
 
   #commit(commit: Commit): Result {
-    const { mayDiverge, now } = this.#conditions
-    if (mayDiverge === true) return noTiebreaker
-
+    const { now } = this.#conditions
     const { checks, claim, namespace } = commit
     const path = Claims.pathOf(namespace)
     const found = Claims.read(this.#get(path), now)

@@ -80,7 +80,7 @@ export const parse = (request: Request): Fields => {
     return unsupported === undefined ? { _tag, namespace } : invalid(`a transaction takes no ${unsupported} header`)
   }
 
-  const consistent = toggle("consistent")
+  const consistent = !query.has("consistent") || toggle("consistent")
   if (key === undefined) {
     const options = { consistent, prefix: query.get("prefix"), cursor: query.get("cursor"), limit: number("limit") }
     if ((query.get("values") ?? "text") !== "text") invalid("values must be text")
@@ -88,7 +88,7 @@ export const parse = (request: Request): Fields => {
     return { ...list({ ...options, ...order, values: query.has("values") ? "text" : undefined }), namespace }
   }
   if (query.has("wait")) return { ...toAwait(request, number("wait") ?? 0), namespace, key: decode(key) }
-  if (_tag === "Get") return { _tag, namespace, key: decode(key), isConsistent: consistent }
+  if (_tag === "Get") return { _tag, namespace, key: decode(key), allowsStale: !consistent }
   if (_tag === "Increment" && !query.has("increment")) invalid("POST needs ?increment=N; to store a value, use PUT")
   return {
     _tag,

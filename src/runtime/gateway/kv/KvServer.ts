@@ -94,7 +94,7 @@ export class KvServer {
     const share = this.#shares.get(version.name) ?? new Share(version.name)
     const { clock, link } = this.#options
     const watches = new KvWatches({ link, share, node: this.#usage })
-    const hasTransactions = version.options?.transactions === true
+    const hasTransactions = KvNames.hasTransactions(version)
     const session = new KvSession({
       clock,
       router: this.#router,

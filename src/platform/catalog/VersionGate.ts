@@ -1,0 +1,17 @@
+/** Keeps a version out of the catalog until every node can read its options. */
+import * as Effect from "effect/Effect"
+import type * as KvNames from "../../contract/protocol/KvNames.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import type { CatalogNode } from "./CatalogNode.ts"
+import { Invalid } from "./CatalogRpc.ts"
+import * as FeatureGate from "./FeatureGate.ts"
+
+export const admit = Effect.fnUntraced(function*(
+  { peers, recordStore }: Pick<CatalogNode["Service"], "peers" | "recordStore">,
+  { options }: KvNames.Version
+): Effect.fn.Return<void, Invalid> {
+  if (options?.transactions !== false) return
+  const cluster = { view: yield* peers.view, state: recordStore.state }
+  const gate = FeatureGate.check(cluster, FeatureLevel.v10, `"transactions": false`)
+  if (gate._tag === "Failure") return yield* new Invalid({ detail: gate.failure.message })
+})
