@@ -48,7 +48,6 @@ export class Ledger {
   readonly #prefix: string
   readonly #entries: Array<Entry> = []
   /** The terms that were seen on any disk, by ID. */
-  readonly #layouts = new Map<string, Layout.Layout>()
   #count = 0
 
   constructor(cluster: KvCluster, prefix: string, host: Host) {
@@ -178,26 +177,16 @@ export class Ledger {
       result: undefined
     }
     this.#entries.push(entry)
-    this.#recordLayouts()
     this.#host.run(operation, (outcome) => this.#end(entry, outcome))
   }
 
   #end(entry: Entry, outcome: Outcome): void {
     entry.endedAt = this.#cluster.world.now
     entry.result = toResult(outcome)
-    this.#recordLayouts()
     if (entry.operation._tag === "Commit" && entry.result._tag === "Applied") this.#track(entry)
   }
 
   #track({ endedAt, name, startedAt }: Entry): void {
     this.#host.track({ key: name, value: "applied", startedAt, endedAt })
-  }
-
-  #recordLayouts(): void {
-    for (const { storage } of this.#cluster.machines.values()) {
-      const json = storage.kv.database?.prepare(selectState).get()?.["json"]
-      const layout: Layout.Layout | undefined = typeof json === "string" ? JSON.parse(json).layout : undefined
-      if (layout !== undefined) this.#layouts.set(layout.id, layout)
-    }
   }
 }

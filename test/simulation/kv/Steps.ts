@@ -1,8 +1,7 @@
 /** The faults and changes of a history. Each step starts on a settled cluster, and leaves every machine able to join. */
-import { type KvCluster } from "./KvCluster.ts"
 import { leaseMs } from "../../../src/platform/kv/Contacts.ts"
 import { addressesOf } from "../lifecycle/SimMachine.ts"
-import { selectState } from "./KvCluster.ts"
+import { type KvCluster, selectState } from "./KvCluster.ts"
 import { placements } from "./Placements.ts"
 import {
   always,
@@ -395,7 +394,7 @@ export const steps = {
         cluster.world.runFor(6000)
         for (const machine of cluster.shuffle(all)) {
           for (const other of all.filter((each) => side.includes(each) !== side.includes(machine))) {
-            cluster.request(machine, "/system/forget", { name: cluster.machine(other).name })
+            cluster.request(machine, "/system/forget", { name: `n${other}` })
           }
         }
       }

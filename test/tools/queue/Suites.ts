@@ -210,7 +210,7 @@ const compatibility = [
   compat("compat-0.11.0", "data/redeployed data/backup", full),
 
   compat("upgrade-0.11.0", "upgrade/in-place", gate),
-  compat("upgrade-0.11.0", "upgrade/processes rollback/in-place rollback/processes", full)
+  compat("upgrade-0.11.0", "upgrade/processes counter/2 counter/3 rollback/in-place rollback/processes", full)
 ]
 
 const mixed = `--mixed=${PreviousRelease.version}`
@@ -254,7 +254,6 @@ const slowest = [
   seeded("sweeps:kv-histories", "kv --from="),
   seeded("sweeps:kv-transactions", "kv --transactions --from="),
   seeded("sweeps:kv-watches", "kv --watches --from="),
-  seeded("sweeps:kv-refused-commits", "kv --transactions --seeds=200 --from="),
   seeded("sweeps:replicated-contract", "replicated --seeds=2000 --from="),
   seeded("sweeps:replicated-maps", "replicated --maps --seeds=2000 --from=")
 ]
