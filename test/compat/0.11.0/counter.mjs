@@ -20,7 +20,7 @@ write(
     Response.json(request.method === "POST" ? await env.DATA.increment("count") : Number(await env.DATA.get("count"))) }`
 )
 await shoal(old, "deploy count")
-const counts = [await eventually("the first call", () => ask(1, "/count", {}))]
+const counts = [await eventually("the first call", () => ask(1, "/function/count", {}))]
 await whole(nodes)
 await shoal(old, "kv tiebreaker off")
 
@@ -29,9 +29,9 @@ const failures = []
 const callers = nodes.map(async (n) => {
   for (; !isOver; await sleep(50)) {
     try {
-      const count = await ask(n, "/count", {})
+      const count = await ask(n, "/function/count", {})
       counts.push(count)
-      assert(await ask(n, "/count") >= count, "a read is stale")
+      assert(await ask(n, "/function/count") >= count, "a read is stale")
     } catch (error) {
       failures.push(`${error.message} ${error.cause ?? ""}`)
     }
@@ -51,7 +51,7 @@ await Promise.all(callers)
 
 assert.deepEqual(failures, [])
 assert.deepEqual(counts.toSorted((a, b) => a - b), counts.map((_, index) => index + 1))
-for (const n of nodes) assert.equal(await ask(n, "/count"), counts.length)
+for (const n of nodes) assert.equal(await ask(n, "/function/count"), counts.length)
 // Only a pair depends on one node, which the upgrade's output names.
 assert.equal(/the key-value store stops if n\d fails/.test(await shoal(next, "upgrade status --follow")), nodes.length === 2)
 console.log(`${counts.length} increments on ${nodes.length} nodes, none failed, lost or repeated`)
