@@ -61,8 +61,6 @@ export const make = (rollouts: RolloutController["Service"]): Handlers<Catalog |
 export const erase = Effect.fnUntraced(function*(target: { readonly name: string; readonly version: string }) {
   const catalog = yield* Catalog
   const version = yield* catalog.erase(target)
-  const { members } = yield* (yield* ClusterManager).view
-  const failed = members.filter(({ meta, status }) => status === "dead" && meta !== undefined).map(({ id }) => id)
-  const unconfirmed = [...yield* catalog.follow(target.name), ...failed]
+  const unconfirmed = yield* catalog.follow(target.name)
   return { name: target.name, version, removed: true, unconfirmed }
 })

@@ -59,6 +59,10 @@ export const reread = Effect.fnUntraced(function*(snapshot: Snapshot, host: stri
 export const follow = (host: string): Effect.Effect<ReadonlyArray<string>, never, Catalog | Digest.Digest> =>
   Effect.flatMap(recordName(host), (name) => Catalog.use((catalog) => catalog.follow(name)))
 
+/** Like `follow`, without failed nodes. */
+export const followActive = (host: string): Effect.Effect<ReadonlyArray<string>, never, Catalog | Digest.Digest> =>
+  Effect.flatMap(recordName(host), (name) => Catalog.use((catalog) => catalog.followActive(name)))
+
 type Certificate = CertificateRecord.Certificate
 
 export const updateCertificate = Effect.fnUntraced(

@@ -23,7 +23,7 @@ const maxConcurrentFollows = 16
 const confirm = Effect.fnUntraced(function*(ids: ReadonlyArray<string>) {
   const catalog = yield* Catalog
   for (const batch of Arr.chunksOf(ids, maxConcurrentFollows)) {
-    const pending = (yield* Effect.forEach(batch, catalog.follow, { concurrency: maxConcurrentFollows })).flat()
+    const pending = (yield* Effect.forEach(batch, catalog.followActive, { concurrency: maxConcurrentFollows })).flat()
     if (pending.length > 0) return pending
   }
   return []

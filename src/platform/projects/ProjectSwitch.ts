@@ -98,15 +98,23 @@ export const remove = Effect.fnUntraced(function*(owner: ProjectNames.Owner, nam
   )
 })
 
-/** Waits until every gateway has the changes, or some node has failed to confirm one. Returns warnings. */
-export const confirm = (names: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<string>, never, Catalog> =>
-  Catalog.use(({ follow }) =>
-    Effect.forEach(
-      names,
-      (name) => Effect.filterOrFail(follow(name), (nodes) => nodes.length === 0, (nodes) => nodes),
-      { concurrency }
-    )
-  ).pipe(Effect.match({
-    onSuccess: () => [],
-    onFailure: (nodes) => [`${abridge(nodes, 5)} did not confirm the change, and will apply it once reachable`]
-  }))
+/** Waits until every gateway has the changes, or an active node has failed to confirm one. Returns warnings. */
+export const confirm = Effect.fnUntraced(
+  function*(names: ReadonlyArray<string>): Effect.fn.Return<ReadonlyArray<string>, never, Catalog> {
+    const { follow, followActive } = yield* Catalog
+    const [first, ...others] = names
+    if (first === undefined) return []
+
+    // Failed nodes are the same for every name, and must not end the wait for the others.
+    const confirmOne = (name: string) =>
+      Effect.filterOrFail(followActive(name), (nodes) => nodes.length === 0, (nodes) => nodes)
+    const rest = Effect.match(Effect.forEach(others, confirmOne, { concurrency }), {
+      onSuccess: () => [],
+      onFailure: (nodes) => nodes
+    })
+    const nodes = [...new Set((yield* Effect.all([follow(first), rest], { concurrency: 2 })).flat())].sort()
+    return nodes.length === 0
+      ? []
+      : [`${abridge(nodes, 5)} did not confirm the change, and will apply it once reachable`]
+  }
+)

@@ -78,6 +78,18 @@ describe("a rollback", () => {
     assert.deepStrictEqual(gateways.map(({ live }) => live), [first, first, first])
   })
 
+  it("reports a failed node without waiting for it", () => {
+    const { back, cluster, deploy } = started(["a", "b", "c", "d"])
+    deploy("1")
+    deploy("2")
+    cluster.net.partition(["10.0.0.97", "10.0.0.98", "10.0.0.99"], ["10.0.0.100"])
+    cluster.tellGone(["a", "b", "c"], ["d"])
+    const from = cluster.world.now
+    assert.deepStrictEqual(cluster.get(back("a")).unconfirmed, ["d"])
+    assert.isBelow(cluster.world.now - from, 2000)
+    assert.deepStrictEqual(cluster.get(cluster.catalog("a").followActive("hello")), [])
+  })
+
   it("reports unresponsive nodes after 2 s", () => {
     const { back, cluster, deploy } = started(["a", "b", "c", "d"])
     const first = deploy("1")

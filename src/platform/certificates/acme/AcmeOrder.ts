@@ -137,7 +137,7 @@ const validate = Effect.fnUntraced(function*<E, R>(options: Options<E, R>, url: 
     if (challenge?.token === undefined) return yield* rejected(`the CA does not offer an HTTP-01 challenge for ${host}`)
     const { token } = challenge
     yield* save({ ...placed, challenge: { token, response: AcmeClient.keyAuthorization(account, token) } })
-    yield* Effect.repeat(Inventory.follow(host), {
+    yield* Effect.repeat(Inventory.followActive(host), {
       until: (unconfirmed) => unconfirmed.length === 0,
       schedule: Schedule.spaced("1 second"),
       times: 2
