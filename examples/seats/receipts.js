@@ -1,5 +1,5 @@
 export const enqueueReceipt = (context, id) =>
-  context.enqueue("seats", { id }, { path: "/receipt", idempotencyKey: `receipt/${id}`, requeueDead: true })
+  context.enqueue("seats", { id }, { path: "/receipt", idempotencyKey: `receipt/${id}` })
 
 // The job. It can run more than once, so the mail service must ignore a repeat.
 export const sendReceipt = async (env, id) => {

@@ -23,7 +23,6 @@ export interface InvokeFlags extends Flags {
   readonly async?: boolean
   readonly delay?: string | undefined
   readonly idempotencyKey?: string | undefined
-  readonly requeueDead?: boolean
 }
 
 const Warned = Schema.Struct({ warnings: Schema.Array(Schema.String) })
@@ -51,8 +50,7 @@ export const invoke = Effect.fn("Invoke.invoke")(function*(flags: InvokeFlags) {
       for (const warning of warnings) yield* session.printError(`warning: ${warning}\n`)
     }
     for (const { state } of Option.toArray(Option.filter(Client.parseJson(body), Schema.is(Repeated)))) {
-      const advice = state === "dead" ? "; to run it again, pass --requeue-dead" : ""
-      yield* session.printError(`the key already has a job, whose state is ${state}${advice}\n`)
+      yield* session.printError(`the key already has a job, whose state is ${state}\n`)
     }
     return yield* session.print(`${String(reply.headers["x-call-id"])}\n`)
   }
@@ -91,12 +89,11 @@ const buildRequest = Effect.fnUntraced(function*(flags: InvokeFlags) {
 
 /** Converts the flags of an async call to header lines. */
 const jobHeaders = Effect.fnUntraced(
-  function*({ async, delay, idempotencyKey: key, requeueDead }: InvokeFlags, method: string) {
+  function*({ async, delay, idempotencyKey: key }: InvokeFlags, method: string) {
     const fail = (message: string) => new UsageError({ message })
     if (async !== true && (delay ?? key) !== undefined) {
       return yield* fail("--delay and --idempotency-key require --async")
     }
-    if (requeueDead === true && key === undefined) return yield* fail("--requeue-dead requires --idempotency-key")
     if (async === true && method !== "POST") return yield* fail("--method: async calls must use POST")
     if (delay !== undefined && Option.isNone(DurationText.parse(delay, { allowZero: true }))) {
       return yield* fail(`--delay: "${delay}" is not a duration; use a value such as 30s or 5m`)
@@ -106,8 +103,7 @@ const jobHeaders = Effect.fnUntraced(
     }
     return [
       ...delay === undefined ? [] : [`X-Shoal-Delay: ${delay}`],
-      ...key === undefined ? [] : [`Idempotency-Key: ${key}`],
-      ...requeueDead === true ? ["X-Shoal-Requeue: dead"] : []
+      ...key === undefined ? [] : [`Idempotency-Key: ${key}`]
     ]
   }
 )

@@ -293,7 +293,6 @@ export const invoke = Command.make("invoke", {
     metavar: "KEY",
     description: "With --async, deduplicate jobs by this key"
   }),
-  requeueDead: toggle("requeue-dead", "With --idempotency-key, run the key's job again if it is dead"),
   ...client
 }, (flags) => runAnonymous(flags, () => import("../commands/Invoke.ts"), (_) => _.invoke(flags))).pipe(
   Command.withDescription("Call a function and print its response"),

@@ -7,7 +7,7 @@ export const attempt = "x-shoal-attempt"
 /** Says why a call failed. With it, even a 2xx response counts as an error, and a job records it as its reason. */
 export const failure = "x-shoal-failure"
 
-/** Is `dead` if a repeated idempotency key is to requeue a dead job. Unlike the others, a caller sets it. */
+/** Deployed bundles set it to `dead`, which asks for what every job with an idempotency key does anyway. */
 export const requeue = "x-shoal-requeue"
 
 const maxReasonLength = 500

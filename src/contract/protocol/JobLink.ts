@@ -55,10 +55,8 @@ export interface Job {
 
 export interface Offer extends Job {
   readonly delayMs?: number | undefined
-  /** True if the same ID may be offered again, in which case the job must run only once. */
+  /** True if the same ID may be offered again, in which case it replaces only a dead or cancelled job. */
   readonly isCustomId: boolean
-  /** Whether to retry the job that has this ID, if it is dead. */
-  readonly requeuesDead?: boolean | undefined
 }
 
 export interface Receipt {

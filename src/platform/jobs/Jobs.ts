@@ -44,15 +44,12 @@ const toRefusal = ({ message, reason }: JobStoreError): JobLink.Refusal => ({
   mayBeStored: reason === "Unavailable"
 })
 
-/** Looks up the job that a repeated ID belongs to. That job is stored, so only a failed requeue fails the request. */
-const inspect = Effect.fnUntraced(function*(store: JobStore["Service"], { id, requeuesDead }: JobLink.Offer) {
-  const lookup = store.get(id)
-  const found = yield* requeuesDead === true ? lookup : Effect.orElseSucceed(lookup, Option.none)
-  if (Option.isNone(found)) return {}
-  if (requeuesDead !== true || found.value.state !== "dead") return { state: found.value.state }
-
-  return Option.match(yield* store.retry(id), { onNone: () => ({}), onSome: ({ job: { state } }) => ({ state }) })
-})
+/** Looks up the job that a repeated ID belongs to. That job is stored, so a failed lookup does not fail the request. */
+const inspect = (store: JobStore["Service"], id: string): Effect.Effect<JobLink.Receipt["duplicate"]> =>
+  Effect.match(store.get(id), {
+    onFailure: () => ({}),
+    onSuccess: (found) => Option.isSome(found) ? { state: found.value.state } : {}
+  })
 
 const cancel = Effect.fnUntraced(function*(
   store: JobStore["Service"],
@@ -101,8 +98,15 @@ const make = Effect.fnUntraced(function*({ exportIntervalMs, link }: Options): E
   const watch = (name: string) => Effect.andThen(Effect.flatMap(runner.get, (_) => _.watch(name)), Effect.yieldNow)
   yield* Background.fork("job queue discovery", Stream.runForEach(store.queues, watch))
 
-  const offer = ({ delayMs = 0, function: name, id, isCustomId, request }: JobLink.Offer) =>
-    store.enqueue({ name, id, element: request, isCustomId, delay: delayMs > 0 ? Duration.millis(delayMs) : undefined })
+  const offer = ({ delayMs = 0, function: name, id, isCustomId, request }: JobLink.Offer, reusesId: boolean) =>
+    store.enqueue({
+      name,
+      id,
+      element: request,
+      isCustomId,
+      reusesId,
+      delay: delayMs > 0 ? Duration.millis(delayMs) : undefined
+    })
       .pipe(
         Effect.tap(({ duplicate }) => duplicate ? Effect.void : Metric.update(JobMetrics.accepted, 1)),
         Effect.tap(({ shortfall }) => shortfall === undefined ? Effect.void : Metric.update(JobMetrics.degraded, 1)),
@@ -110,8 +114,8 @@ const make = Effect.fnUntraced(function*({ exportIntervalMs, link }: Options): E
       )
 
   const accept = Effect.fnUntraced(function*(job: JobLink.Offer): Effect.fn.Return<JobLink.Receipt, JobStoreError> {
-    const { duplicate, shortfall } = yield* offer(job)
-    return duplicate ? { duplicate: yield* inspect(store, job) } : { shortfall }
+    const { duplicate, shortfall } = yield* offer(job, job.isCustomId)
+    return duplicate ? { duplicate: yield* inspect(store, job.id) } : { shortfall }
   })
   const respond = <A>(result: Effect.Effect<A, JobStoreError>, reply: { end(value: A | JobLink.Refusal): void }) =>
     fork(
@@ -125,7 +129,8 @@ const make = Effect.fnUntraced(function*({ exportIntervalMs, link }: Options): E
     offerJob: (job, reply) => respond(accept(job), reply),
     cancelJob: (job, reply) => respond(cancel(store, job), reply)
   })
-  return { enqueue: (job) => offer({ ...job, request: JobLink.encodeRequest(job.request), isCustomId: true }) }
+  // A new master repeats a scheduled run under its ID, which must not revive a run that is dead or cancelled.
+  return { enqueue: (job) => offer({ ...job, request: JobLink.encodeRequest(job.request), isCustomId: true }, false) }
 })
 
 type Dependencies = Delivery | Exclude<JobRunner.Services, JobPermits.JobPermits>

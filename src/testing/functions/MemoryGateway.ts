@@ -220,8 +220,10 @@ export class MemoryGateway {
       headers: JobRules.headersOf(headers, body),
       body: Buffer.from(body).toString("base64")
     }
-    const state = this.queue.inspect(id, header(JobHeaders.requeue) !== undefined)
-    this.queue.offer(version, id, request, JobRules.parseDelay(header("x-shoal-delay") ?? "0"))
+    const state = this.queue.inspect(id)
+    if (state === undefined) {
+      this.queue.replace(version, id, request, JobRules.parseDelay(header("x-shoal-delay") ?? "0"))
+    }
     if (fault !== undefined) return fail()
     return Response.json(JobRules.describeReceipt(id, { duplicate: state && { state } }), {
       status: 202,

@@ -7,6 +7,7 @@ import * as ScheduledCall from "../../contract/protocol/ScheduledCall.ts"
 import * as TypedJobs from "../../contract/protocol/TypedJobs.ts"
 import * as JobPolicy from "../../platform/jobs/JobPolicy.ts"
 import { isFinished } from "../../platform/jobs/store/Job.ts"
+import { isAbandoned } from "../../platform/jobs/store/JobRecord.ts"
 import { retention } from "../../platform/jobs/store/StoreRules.ts"
 import * as LogCapture from "../../runtime/executor/guest/LogCapture.ts"
 import type { Result } from "../../runtime/gateway/jobs/JobCall.ts"
@@ -88,14 +89,21 @@ export class MemoryQueue {
     this.#schedule(entry, delayMs)
   }
 
-  /** Returns the state of the job that has an ID, if one has, after requeuing it on request. */
-  inspect(id: string, requeuesDead: boolean): Stored["state"] | undefined {
-    const entry = this.#find(id)
-    if (requeuesDead && entry?.record.state === "dead") {
-      entry.record = { ...entry.record, attempts: 0 }
-      this.redeliver(id)
+  /** Returns the state of the job that keeps an ID from a new job, if any. */
+  inspect(id: string): Stored["state"] | undefined {
+    const record = this.#find(id)?.record
+    return record === undefined || isAbandoned(record) ? undefined : record.state
+  }
+
+  /** Adds a job in place of the finished one that has its ID, if any. */
+  replace(version: Version, id: string, request: JobLink.Request, delayMs?: number): void {
+    const old = this.#find(id)
+    if (old !== undefined) {
+      this.#byId.delete(id)
+      this.#entries.delete(old)
+      this.#finished.delete(old)
     }
-    return entry?.record.state
+    this.offer(version, id, request, delayMs)
   }
 
   /** Returns the state that the job had. */
@@ -176,7 +184,8 @@ export class MemoryQueue {
     lane.running--
     if (lane.due.size > 0) world.after(0, () => this.#fill(lane))
 
-    if (this.#finished.has(entry)) return
+    // It has been cancelled meanwhile, and perhaps replaced.
+    if (this.#finished.has(entry) || !this.#entries.has(entry)) return
 
     if ("message" in outcome) entry.record = { ...entry.record, error: outcome.message }
     if (outcome._tag === "Retry" || outcome._tag === "Shed") return this.#schedule(entry, outcome.delayMs ?? 0)

@@ -10,14 +10,17 @@ import * as Batcher from "../../../library/actor/Batcher.ts"
 import * as Bounded from "../../../os/Bounded.ts"
 import type { Handlers } from "./JobPeers.ts"
 import * as JobRecord from "./JobRecord.ts"
-import type { Accepted, JobStoreError } from "./JobStore.ts"
+import type { Accepted, JobStoreError, NewJob } from "./JobStore.ts"
 import { type Lookup, newest, type Options } from "./Lookup.ts"
 import { isOver, type Node } from "./Roster.ts"
 import * as StoreRules from "./StoreRules.ts"
 
 type Found = Effect.Success<ReturnType<Handlers["JobFind"]>>[number]
-/** Stores the job. Returns undefined if it must be looked up again. */
-type Store = Effect.Effect<Accepted | undefined, JobStoreError>
+/** Stores the job, in place of the one that other nodes have, if any. Returns undefined if it must be looked up again. */
+type Store = (replaced?: JobRecord.JobRecord) => Effect.Effect<Accepted | undefined, JobStoreError>
+
+export const replaces = ({ reusesId }: NewJob, record: JobRecord.JobRecord | undefined): boolean =>
+  reusesId === true && record !== undefined && JobRecord.isAbandoned(record)
 
 const maxForeignMarks = 10_000
 const foreignMarkMs = 2000
@@ -67,25 +70,30 @@ export const make = Effect.fnUntraced(
     })
 
     /** Returns undefined if another request is accepting the same ID. */
-    const storeOnce = (id: string, store: Store) =>
-      Effect.acquireUseRelease(
+    const storeOnce = (job: NewJob, store: Store) => {
+      const { id } = job
+      return Effect.acquireUseRelease(
         Effect.sync(() => !accepting.has(id) && accepting.add(id).size > 0),
         Effect.fnUntraced(function*(isMarked) {
           if (!isMarked) return undefined
           const isForeign = foreignMark(id) !== undefined
           const answers = roster.others().length === 0 ? [] : yield* lookups.submit(id)
           const record = newest(answers.map((answer) => answer.record))
-          if (record !== undefined && !JobRecord.isHeld(record)) return yield* acknowledge(record)
+          const replaced = replaces(job, record) ? record : undefined
+          if (record !== replaced && record !== undefined && !JobRecord.isHeld(record)) {
+            return yield* acknowledge(record)
+          }
           const isContested = isForeign || answers.some((answer) => answer.accepting)
-          return isContested ? undefined : yield* store
+          return isContested ? undefined : yield* store(replaced)
         }),
         (isMarked) => Effect.sync(() => isMarked && accepting.delete(id))
       )
+    }
 
     const deduplicate = Effect.fnUntraced(
-      function*(id: string, store: Store) {
+      function*(job: NewJob, store: Store) {
         for (let round = 1;; round++) {
-          const result = yield* storeOnce(id, store)
+          const result = yield* storeOnce(job, store)
           if (result !== undefined) return result
           yield* Effect.sleep(yield* Random.nextIntBetween(1, Math.min(10 * 2 ** round, 500)))
         }

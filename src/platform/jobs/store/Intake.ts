@@ -4,11 +4,13 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Predicate from "effect/Predicate"
 import * as Deduplicator from "./Deduplicator.ts"
-import type { JobRecord as Record } from "./JobRecord.ts"
+import * as JobRecord from "./JobRecord.ts"
 import type { Accepted, NewJob, Service } from "./JobStore.ts"
-import type * as Lookup from "./Lookup.ts"
+import * as Lookup from "./Lookup.ts"
 import { copies, type Roster } from "./Roster.ts"
 import * as StoreRules from "./StoreRules.ts"
+
+type Record = JobRecord.JobRecord
 
 export interface Options extends Lookup.Options {
   readonly lookup: Lookup.Lookup
@@ -37,7 +39,21 @@ const forward = Effect.fnUntraced(function*({ health, lookup, replicator, roster
   return yield* error
 })
 
-const store = Effect.fnUntraced(function*(options: Options, { delay, id, name }: NewJob, element: string) {
+/** Overwrites an abandoned job on its steward, which then replicates the new one. Returns undefined if the job has changed
+ * since it was looked up. */
+const replace = Effect.fnUntraced(function*({ lookup, replicator, roster }: Options, old: Record, job: Record) {
+  const record = JobRecord.replace(old, job)
+  const steward = roster.stewardOf(record.holders) ?? roster.self
+  const [result] = yield* steward === roster.self ? replicator.merge([record]) : replicator.send(record, [steward])
+  if (result === "superseded" || typeof result === "object") return undefined
+
+  const secured = result === "full" || result === "failed" ? null : yield* lookup.change(record, "none")
+  if (secured === null) return yield* StoreRules.unavailable(`node ${steward} did not confirm the job; try again`)
+  return accepted(roster, secured.copies ?? record.holders.length)
+})
+
+const store = Effect.fnUntraced(function*(options: Options, job: NewJob, element: string, replaced?: Record) {
+  const { delay, id, name } = job
   const { awaitClaim, disk, health, lookup, onWaiting, repair, replicator, roster } = options
   const now = yield* Clock.currentTimeMillis
   const chosen = roster.choose([], true)
@@ -55,11 +71,21 @@ const store = Effect.fnUntraced(function*(options: Options, { delay, id, name }:
     revision: 0,
     element
   }
+  const meetExisting = Effect.fnUntraced(function*() {
+    // This node's copy may be newer than the one that the others have reported.
+    const own = roster.condition === "broken" ? undefined : yield* disk.run("find", { id, withElement: false })
+    const existing = Lookup.newest([own, replaced])
+    return existing !== undefined && Deduplicator.replaces(job, existing)
+      ? yield* replace(options, existing, record)
+      : yield* lookup.acknowledge(existing)
+  })
+  if (replaced !== undefined) return yield* meetExisting()
+
   const result = yield* Effect.catch(
     disk.run("add", record),
     (error) => roster.condition === "broken" ? Effect.succeed("DiskFull" as const) : Effect.fail(error)
   )
-  if (result === "duplicate") return yield* lookup.acknowledge(yield* disk.run("find", { id, withElement: false }))
+  if (result === "duplicate") return yield* meetExisting()
   if (result === "QueueFull") return yield* StoreRules.queueFull()
   if (result === "DiskFull") return yield* Effect.andThen(health.refused(false), forward(options, record))
   if (holders[0] === roster.self) onWaiting(name)
@@ -75,9 +101,9 @@ export const make = Effect.fnUntraced(function*(options: Options) {
   const { deduplicate, serveFind } = yield* Deduplicator.make(options, options.lookup)
   let inFlight = 0
   const accept = (job: NewJob, element: string) => {
-    const stored = store(options, job, element)
-    const once = () => deduplicate(job.id, stored)
-    return job.isCustomId ? once() : Effect.filterOrElse(stored, Predicate.isNotUndefined, once)
+    const stored = (replaced?: Record) => store(options, job, element, replaced)
+    const once = () => deduplicate(job, stored)
+    return job.isCustomId ? once() : Effect.filterOrElse(stored(), Predicate.isNotUndefined, once)
   }
   const enqueue: Service["enqueue"] = (job) =>
     Effect.acquireUseRelease(

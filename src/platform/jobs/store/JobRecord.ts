@@ -28,6 +28,9 @@ const progress = { waiting: 0, running: 0, dead: 1, cancelled: 1, succeeded: 2 }
 
 export const isPending = ({ state }: Pick<JobRecord, "state">): boolean => progress[state] === 0
 
+/** Whether a job has ended without succeeding. */
+export const isAbandoned = ({ state }: Pick<JobRecord, "state">): boolean => progress[state] === 1
+
 /** Identifies a list of holders. Jobs with the same holders form a group, and are repaired together. */
 export const groupOf = ({ holders }: Pick<JobRecord, "holders">): string => JSON.stringify(holders)
 
@@ -61,7 +64,8 @@ type Position = Pick<JobRecord, "createdAt" | "id">
 
 export const newestFirst = (a: Position, b: Position): number => b.createdAt - a.createdAt || compareText(b.id, a.id)
 
-/** Whether `stored` lacks the element that `next` needs. An ID can be reused once its job has expired. */
+/** Whether `stored` lacks the element that `next` needs. An ID can be reused once its job has expired or been
+ * abandoned. */
 export const needsElement = (stored: JobRecord | undefined, next: JobRecord): boolean =>
   next.state !== "succeeded" &&
   (stored === undefined || stored.state === "succeeded" || stored.createdAt !== next.createdAt)
@@ -124,6 +128,15 @@ export const retry = (self: JobRecord, now: number): JobRecord | undefined => {
   const generation = Math.max(now, self.generation + 1)
   return revise(self, now, { state: "waiting", attempts: 0, runAt: now, generation })
 }
+
+/** Gives an abandoned job's ID to a new job. It keeps the holders, so that it overwrites every copy. Whatever the clocks
+ * say, its generation wins a merge, and its `createdAt` differs, which makes each holder fetch the new element. */
+export const replace = (self: JobRecord, next: JobRecord): JobRecord => ({
+  ...next,
+  holders: self.holders,
+  createdAt: Math.max(next.createdAt, self.createdAt + 1),
+  generation: Math.max(next.generation, self.generation + 1)
+})
 
 /** Returns undefined if the job has succeeded or is already cancelled. */
 export const cancel = (self: JobRecord, now: number): JobRecord | undefined =>

@@ -37,11 +37,13 @@ export interface NewJob {
   readonly element: unknown
   /** Whether the ID may have been used before. Other nodes are checked for a duplicate only if this is true. */
   readonly isCustomId: boolean
+  /** Whether the job replaces a dead or cancelled job with its ID. Requires `isCustomId`. */
+  readonly reusesId?: boolean | undefined
   readonly delay?: Duration.Duration | undefined
 }
 
 export interface Accepted {
-  /** True if an unexpired job has the same ID, in which case nothing was added. */
+  /** True if an unexpired job keeps the same ID, in which case nothing was added. */
   readonly duplicate: boolean
   readonly shortfall?: Shortfall
 }

@@ -60,6 +60,13 @@ export const widenSequence = (sql: SqlClient) =>
     if (narrow.length > 0) yield* sql.unsafe(wideningStatement)
   }))
 
+/** A job that this node has taken. */
+export interface Claim {
+  readonly id: string
+  readonly attempts: number
+  readonly element: unknown
+}
+
 const makeChanges = (sql: SqlClient, columns: string, state: string) => {
   const jobs = sql(table)
   const unlock = sql.literal("acquired_at = NULL, acquired_by = NULL, updated_at = NOW()")
@@ -79,10 +86,12 @@ const makeChanges = (sql: SqlClient, columns: string, state: string) => {
     }
   }
   return {
-    /** Does nothing if the job has been cancelled or claimed again. */
-    settle: ({ attempts, id }: { readonly id: string; readonly attempts: number }, outcome: Outcome) =>
+    /** Does nothing if the job has been cancelled, claimed again or replaced. A replacement counts its attempts from the
+     * start, so only its element tells it apart. If that is equal too, the attempt has done the new job's work. */
+    settle: ({ attempts, element, id }: Claim, outcome: Outcome) =>
       sql`UPDATE ${jobs} SET ${assignments(outcome)}, ${unlock}
-        WHERE id = ${id} AND attempts = ${attempts} AND acquired_by IS NOT NULL`,
+        WHERE id = ${id} AND attempts = ${attempts} AND acquired_by IS NOT NULL
+          AND element = ${JSON.stringify(element)}`,
     retry: (id: string) => {
       const returned = sql.literal(columns)
       return Effect.map(
@@ -184,12 +193,12 @@ export const make = (sql: SqlClient, lockSeconds: number) => {
         sql`SELECT 1 FROM ${jobs} WHERE state = 'pending' OFFSET ${count - 1} LIMIT 1`,
         ({ length }) => length > 0
       ),
-    /** Locks an ID until the transaction ends, and returns whether a job with that ID exists. */
-    lockId: (id: string) =>
-      Effect.andThen(
-        sql`SELECT pg_advisory_xact_lock(hashtextextended(${id}, 0))`,
-        Effect.map(sql`SELECT 1 FROM ${jobs} WHERE id = ${id}`, ({ length }) => length > 0)
-      )
+    /** Locks an ID until the transaction ends, and returns whether a job keeps that ID. */
+    lockId: Effect.fnUntraced(function*(id: string, reusesId: boolean) {
+      yield* sql`SELECT pg_advisory_xact_lock(hashtextextended(${id}, 0))`
+      if (reusesId) yield* sql`DELETE FROM ${jobs} WHERE id = ${id} AND ${sql.literal(state)} IN ('dead', 'cancelled')`
+      return (yield* sql`SELECT 1 FROM ${jobs} WHERE id = ${id}`).length > 0
+    })
   }
 }
 

@@ -80,7 +80,7 @@ const makeClaims = (
   let running = 0
 
   /** If the outcome cannot be recorded, the job's lock expires and it runs again. */
-  const settle = (lock: Scope.Closeable, job: { readonly id: string; readonly attempts: number }, outcome: Outcome) =>
+  const settle = (lock: Scope.Closeable, job: PostgresQueries.Claim, outcome: Outcome) =>
     queries.settle(job, outcome).pipe(
       Effect.retry(Schedule.upTo(Schedule.spaced("1 second"), { duration: lockExpiration })),
       Effect.catch(() =>
@@ -217,7 +217,7 @@ export const make = Effect.fnUntraced(function*(
       const add = Effect.as(base.offer({ ...job, element: job.element ?? null }), false)
       if (!job.isCustomId) return add
       return sql.withTransaction(
-        Effect.flatMap(queries.lockId(job.id), (exists) => exists ? Effect.succeed(true) : add)
+        Effect.flatMap(queries.lockId(job.id, job.reusesId === true), (exists) => exists ? Effect.succeed(true) : add)
       )
     }).pipe(Effect.tapError((error) => Effect.sync(() => refusal = { error, surveys: 0 })))
     refusal = undefined

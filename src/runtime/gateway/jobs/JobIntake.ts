@@ -6,7 +6,6 @@
 import * as Crypto from "node:crypto"
 import type { ControlLink } from "../../../contract/LinkApi.ts"
 import type * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
-import * as JobHeaders from "../../../contract/protocol/JobHeaders.ts"
 import * as JobLink from "../../../contract/protocol/JobLink.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
 import type * as Target from "../../../contract/protocol/Target.ts"
@@ -140,7 +139,6 @@ export class JobIntake {
       id: pending.id,
       function: manifest.name,
       isCustomId: headerOf(exchange, "idempotency-key") !== undefined,
-      requeuesDead: headerOf(exchange, JobHeaders.requeue) !== undefined,
       delayMs: delay === undefined ? undefined : JobRules.parseDelay(delay),
       request: JobLink.encodeRequest({
         ref: target.ref,

@@ -2,12 +2,13 @@
 import { assert, it } from "@effect/vitest"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
 import * as Option from "effect/Option"
 import * as PersistedQueue from "effect/persistence/PersistedQueue"
 import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
-import type * as Scope from "effect/Scope"
+import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Job from "../../../../src/platform/jobs/store/Job.ts"
 import { AttemptFailed, Postponed, type Service } from "../../../../src/platform/jobs/store/JobStore.ts"
@@ -148,6 +149,46 @@ export const suite = <E>(open: Effect.Effect<Service, E, Scope.Scope>): void => 
     for (const ask of [store.cancel, store.retry, store.get]) {
       assert.isTrue(Option.isNone<unknown>(yield* ask("unknown")))
     }
+  })
+
+  test("gives the ID of a dead or cancelled job to one new job, on request", function*(store) {
+    const queue = yield* queueOf(store)
+    for (const id of ["done", "dead", "cancelled", "waiting"]) yield* store.enqueue(job(id))
+    yield* next(queue)
+    yield* fail(queue, new AttemptFailed({ message: "400", final: true }))
+    yield* store.cancel("cancelled")
+    yield* Effect.all([reach(store, "done", "succeeded"), reach(store, "dead", "dead")])
+
+    const again = (id: string, reusesId: boolean) =>
+      Effect.map(store.enqueue({ ...job(id), element: "new", delay: hour, reusesId }), (_) => _.duplicate)
+    for (const id of ["done", "waiting"]) assert.isTrue(yield* again(id, true))
+    for (const id of ["dead", "cancelled"]) {
+      assert.isTrue(yield* again(id, false))
+      assert.sameMembers(yield* Effect.all([again(id, true), again(id, true)], { concurrency: 2 }), [false, true])
+      const found = Option.getOrThrow(yield* store.get(id))
+      assert.include(found, { state: "waiting", attempts: 0, element: "new" })
+      assert.isAbove(found.runAt - found.updatedAt, 60_000)
+    }
+  })
+
+  test("does not record a cancelled attempt's result for the job that has replaced it", function*(store) {
+    yield* store.enqueue(job("reused"))
+    const scope = yield* Scope.make()
+    yield* Scope.provide(take(store), scope)
+    yield* store.cancel("reused")
+    yield* store.enqueue({ ...job("reused"), element: "new", reusesId: true })
+
+    yield* Effect.exit(Effect.scoped(Effect.gen(function*() {
+      assert.strictEqual((yield* take(store)).element, "new")
+      yield* Scope.close(scope, Exit.void)
+      yield* Effect.sleep(100)
+      return yield* new AttemptFailed({ message: "400", final: true })
+    })))
+    const ended = Effect.repeat(store.get("reused"), {
+      until: Option.exists(({ state }) => state !== "running"),
+      schedule: Schedule.spaced(5)
+    })
+    assert.strictEqual(Option.getOrThrow(yield* ended).state, "dead")
   })
 
   test("lists, filters, pages and counts", function*(store) {
