@@ -1,6 +1,4 @@
 /** Implements `context.enqueue` and `context.cancel`, which call the node's gateway. */
-import * as JobHeaders from "../contract/protocol/JobHeaders.ts"
-import { warningPrefix } from "../contract/protocol/LogLines.ts"
 import * as TransportHeaders from "../contract/protocol/TransportHeaders.ts"
 import * as EnqueueOptions from "./EnqueueOptions.ts"
 import type { Cancel, Enqueue, JobState } from "./Handler.ts"
@@ -68,24 +66,11 @@ const toError = (action: string, text: string): Error => {
   return Object.assign(new Error(`cannot ${action}: ${String(message)}`), { reason, retryable })
 }
 
-const maxWarnings = 64
-
-/** Returns a function that logs each text once. */
-const makeWarn = (): (text: string) => void => {
-  const warned = new Set<string>()
-  return (text) => {
-    if (warned.has(text) || warned.size >= maxWarnings) return
-    warned.add(text)
-    console.warn(warningPrefix + text)
-  }
-}
-
-export const make = ({ fetch, server }: Gateway): Enqueue => {
-  const warn = makeWarn()
-  return async (name, given, wanted) => {
-    const options = wanted ?? {}
-    const { headers: own, onDuplicate, requeueDead } = options
-    const { delayMs, ignored, isTyped, key, path } = EnqueueOptions.check(options)
+export const make =
+  ({ fetch, server }: Gateway): Enqueue => async (name, given, wanted, ...more: ReadonlyArray<unknown>) => {
+    const options = wanted || {}
+    const { delayMs, isTyped, key, path } = EnqueueOptions.check(options, ...more)
+    const { headers: own, onDuplicate } = options
     const url = toUrl(server(), name, path)
 
     const value = isTyped ? toPayload(given) : given
@@ -95,7 +80,6 @@ export const make = ({ fetch, server }: Gateway): Enqueue => {
     if (delayMs !== undefined) headers.set("x-shoal-delay", toDuration(delayMs))
     if (key !== undefined) headers.set("idempotency-key", key)
     else if (hasMissingKey(own)) headers.delete("idempotency-key")
-    if (requeueDead === true) headers.set(JobHeaders.requeue, "dead")
 
     const isText = body === undefined || typeof body === "string"
     const response = await fetch(url, {
@@ -107,17 +91,10 @@ export const make = ({ fetch, server }: Gateway): Enqueue => {
     const callId = response.headers.get("x-call-id")
     if (response.status !== 202 || callId === null) throw toError(`enqueue a job for ${name}`, text)
 
-    for (const subject of ignored) warn(`enqueue() ignores ${subject}. ${EnqueueOptions.usage}`)
     const { duplicate, state }: { readonly duplicate?: true; readonly state?: JobState } = JSON.parse(text || "{}")
     if (duplicate) onDuplicate?.(state)
-    if (state === "dead" && onDuplicate === undefined) {
-      warn(
-        `a job for ${name} was dropped, because its idempotency key belongs to a dead one. Pass requeueDead: true to run that again`
-      )
-    }
     return callId
   }
-}
 
 export const makeCancel = ({ fetch, server }: Gateway): Cancel => async (name, callId) => {
   if (typeof callId !== "string" || !/^[\w-]+$/.test(callId)) {

@@ -2,6 +2,7 @@
  * misread would run a job at the wrong time, or drop it as a duplicate. */
 import * as TypedJobs from "../contract/protocol/TypedJobs.ts"
 import type { EnqueueOptions } from "./Handler.ts"
+import * as KnownOptions from "./KnownOptions.ts"
 
 export interface Checked {
   readonly path: string
@@ -9,22 +10,7 @@ export interface Checked {
   readonly delayMs: number | undefined
   /** Fits in a header. */
   readonly key: string | undefined
-  /** Describes the options that have no effect. */
-  readonly ignored: ReadonlyArray<string>
 }
-
-const known: Readonly<Record<keyof EnqueueOptions, true>> = {
-  job: true,
-  path: true,
-  headers: true,
-  delay: true,
-  delayMs: true,
-  idempotencyKey: true,
-  requeueDead: true,
-  onDuplicate: true
-}
-
-export const usage: string = `Its options are { ${Object.keys(known).join(", ")} }`
 
 export const invalid = (problem: string, action = "enqueue"): never => {
   throw Object.assign(new TypeError(`cannot ${action} a job: ${problem}`), { reason: "bad-request", retryable: false })
@@ -68,12 +54,32 @@ const toMillis = (delay: unknown): number => {
 /** Includes the result of `isLate && "1 hour"`. */
 const isImmediate = (delay: unknown): boolean => [undefined, null, false, "", "0"].includes(delay as string)
 
-/** Explains why `delay` has no effect. Like `job`, it may be a program's own option. */
-const findDelayProblem = ({ delay, delayMs }: EnqueueOptions): string | undefined => {
-  if (delay !== undefined && delayMs !== undefined) return `"delay" beside "delayMs"`
-  return isImmediate(delay) || Number.isFinite(toMillis(delay))
-    ? undefined
-    : `a "delay" that is neither a duration, such as "7 days", nor a number of milliseconds, so the job runs at once`
+/** Converts a `delay` that its rule accepts. */
+export const toDelayMs = (delay: unknown): number | undefined => isImmediate(delay) ? undefined : toMillis(delay)
+
+const { text: optionalText, unchecked } = KnownOptions
+
+/** The options that plain and typed jobs have in common. */
+export const shared: KnownOptions.KnownOptions<Pick<EnqueueOptions, "delay" | "idempotencyKey" | "onDuplicate">> = {
+  delay: {
+    accepts: (value) => Number.isFinite(toDelayMs(value) ?? 0),
+    expected: `a number of milliseconds, or a duration in units up to weeks, such as "30 days"`
+  },
+  idempotencyKey: unchecked,
+  onDuplicate: { accepts: (value) => value === null || typeof value === "function", expected: "a function" }
+}
+
+const known: KnownOptions.KnownOptions<EnqueueOptions & { requeueDead: unknown }> = {
+  job: {
+    accepts: (value) => value === null || (typeof value === "string" && TypedJobs.isName(value)),
+    expected: `a name of ${TypedJobs.nameRule}`
+  },
+  path: optionalText,
+  headers: unchecked,
+  delayMs: unchecked,
+  ...shared,
+  // Deployed bundles pass it.
+  requeueDead: { accepts: (value) => value === true, expected: "removed: a dead job frees its key", isUnlisted: true }
 }
 
 /** Returns undefined for a missing key, such as a header that the request lacks. */
@@ -105,36 +111,23 @@ const toHeader = (key: string): string => {
   return `sha256:${process.getBuiltinModule("node:crypto").hash("sha256", JSON.stringify(key))}`
 }
 
-/** Explains why `job` has no effect. A program may have an option of its own with that name. */
-const findJobProblem = ({ job, path }: EnqueueOptions): string | undefined => {
-  if ((job ?? null) === null) return undefined
-  if (typeof job !== "string" || !TypedJobs.isName(job)) return `a "job" that is not a name of ${TypedJobs.nameRule}`
-  return path === undefined ? undefined : `"job" beside "path"`
-}
+/** Takes the arguments after the body. Throws an error whose `reason` is `bad-request`. */
+export const check = (options: EnqueueOptions, ...more: ReadonlyArray<unknown>): Checked => {
+  const problem = KnownOptions.findProblem("enqueue()", known, [options, ...more])
+  if (problem !== undefined) invalid(problem)
 
-const findIgnored = (options: EnqueueOptions): ReadonlyArray<string> => {
-  if (typeof options !== "object") return ["options that are not an object"]
-
-  const unknown = Object.entries(options).filter(([name, value]) => value !== undefined && !Object.hasOwn(known, name))
-  return [
-    // An object that was passed by mistake may have data for names.
-    ...unknown.map(([name]) => /^[a-z_]{1,32}$/i.test(name) ? `the option "${name}"` : "an unknown option"),
-    ...[findDelayProblem(options), findJobProblem(options)].filter((problem) => problem !== undefined)
-  ]
-}
-
-/** Throws an error whose `reason` is `bad-request`. */
-export const check = (options: EnqueueOptions): Checked => {
   const { delay, delayMs, idempotencyKey, path } = options
-  const job = findJobProblem(options) === undefined ? options.job ?? undefined : undefined
-  const givenMs = isImmediate(delay) ? undefined : toMillis(delay)
+  const job = options.job ?? undefined
+  const givenMs = toDelayMs(delay)
+  if (givenMs !== undefined && typeof delayMs === "number") invalid(`pass either "delay" or "delayMs"`)
+  if (job !== undefined && typeof path === "string") invalid(`pass either "job" or "path"`)
+
   const text = toText(idempotencyKey)
   const key = text === undefined || job === undefined ? text : TypedJobs.keyOf(job, text)
   return {
     path: job === undefined ? path ?? "" : TypedJobs.prefix + job,
     isTyped: job !== undefined,
-    delayMs: delayMs ?? (Number.isFinite(givenMs) ? givenMs : undefined),
-    key: key === undefined ? undefined : toHeader(key),
-    ignored: findIgnored(options)
+    delayMs: delayMs ?? givenMs,
+    key: key === undefined ? undefined : toHeader(key)
   }
 }

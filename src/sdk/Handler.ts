@@ -17,11 +17,10 @@ export interface EnqueueOptions {
   readonly delay?: Duration.Input | `${number}${"ms" | "s" | "m" | "h" | "d"}` | undefined
   /** The same, in milliseconds. */
   readonly delayMs?: number | undefined
-  /** Deduplicates jobs. If several jobs for the same function have the same key, only one is queued. */
+  /** Deduplicates a function's jobs. A key blocks a new job while its job can still run, or has succeeded. A dead or
+   * cancelled job is replaced. */
   readonly idempotencyKey?: string | undefined
-  /** If the key's job is dead, runs it again at once, with the body that it had. */
-  readonly requeueDead?: boolean | undefined
-  /** Is called if the key already has a job, with that job's state after any requeue. */
+  /** Is called if the key has blocked this job, with the state of the key's job. */
   readonly onDuplicate?: ((state: JobState | undefined) => void) | undefined
 }
 

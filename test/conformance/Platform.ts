@@ -90,14 +90,14 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
     await eventually(() => job(id)).toMatchObject(dead(1, /job: NAME.*flaky/))
   })
 
-  it("tells the sender of a repeated key what became of its job, and requeues a dead one on request", async () => {
-    const repeat = (options = {}) => sendJob("shop", flaky(9), { job: "flaky", idempotencyKey: "event", ...options })
-    const { id } = await repeat()
-    await eventually(() => repeat()).toEqual({ id, state: "dead" })
-    const before = (await logs(id)).length
+  it("frees a dead job's key for a new job, and keeps the key of one that has succeeded", async () => {
+    const send = (failures: number) => sendJob("shop", flaky(failures), { job: "flaky", idempotencyKey: "event" })
+    const { id } = await send(9)
+    await eventually(() => job(id)).toMatchObject({ state: "dead" })
 
-    expect(await repeat({ requeueDead: true })).toEqual({ id, state: expect.stringMatching(/waiting|running/) })
-    await eventually(async () => (await logs(id)).length).toBeGreaterThan(before)
+    expect(await send(0)).toEqual({ id, state: "new" })
+    await eventually(() => job(id)).toMatchObject({ state: "succeeded", attempts: 1 })
+    expect(await send(9)).toEqual({ id, state: "succeeded" })
   })
 
   it("cancels a job, but not under another function's name", async () => {
@@ -108,8 +108,9 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
 
     const typed = await json<{ id: string }>("shop/reconsider")
     expect(typed).toMatchObject({ state: "waiting" })
-    expect(await sendJob("shop", flaky(0), { job: "flaky", idempotencyKey: "✓ 7", requeueDead: true }))
-      .toEqual({ id: typed.id, state: "cancelled" })
+    const again = () => sendJob("shop", flaky(0), { job: "flaky", idempotencyKey: "✓ 7", delay: "1 day" })
+    expect([await again(), await again()]).toEqual([{ id: typed.id, state: "new" }, { id: typed.id, state: "waiting" }])
+    await cancel("shop", typed.id)
   })
 
   const receivedBy = async (id: string) => {
@@ -199,11 +200,10 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
     expect(await json("plain/wrappers")).toEqual(["cart/7", "env/7", "user/7"])
   })
 
-  it("rejects or reports the arguments that a binding does not understand", async () => {
-    const response = await fetch("plain/misuse/env")
-    expect(await response.json()).toEqual(["invalid", null, "kept"])
-    await logged(response).toMatchObject([line("warn", /put\(\) ignores the option "ttl"/)])
-    expect(await json("plain/misuse/opened")).toEqual(["invalid", null, "kept"])
+  it("rejects the arguments that a binding does not understand", async () => {
+    for (const source of ["env", "opened"]) {
+      expect(await json(`plain/misuse/${source}`)).toEqual(["invalid", "invalid", null])
+    }
   })
 
   it("lists keys in pages", async () => {

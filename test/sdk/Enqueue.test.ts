@@ -1,4 +1,4 @@
-import { expect, it, onTestFinished, vi } from "@effect/vitest"
+import { expect, it } from "@effect/vitest"
 import * as Duration from "effect/Duration"
 import * as Prng from "../../src/library/swim/Prng.ts"
 import * as Enqueue from "../../src/sdk/Enqueue.ts"
@@ -113,17 +113,23 @@ it("reads a delay as Effect does", async () => {
   expect((await send({ delay: "2m" })).headers.get("x-shoal-delay")).toBe("120000ms")
 })
 
-it.each(["tomorrow", "30", true, new Date(), Number.NaN, { months: 1 }, Duration.infinity, {
-  toJSON: () => undefined
-}])(
-  "runs a job at once, and warns, if its delay is %j",
-  async (delay) => {
-    const warn = vi.spyOn(console, "warn").mockImplementation(() => {})
-    onTestFinished(() => warn.mockRestore())
-    expect((await send({ delay })).headers.has("x-shoal-delay")).toBe(false)
-    expect(warn.mock.calls).toEqual([[expect.stringContaining("so the job runs at once")]])
-  }
-)
+it.each<[unknown, string]>([
+  ...["1 month", "30", true, new Date(), Number.NaN, { months: 1 }, Duration.infinity, { toJSON: () => undefined }]
+    .map((delay): [unknown, string] => [{ delay }, `such as "30 days"`]),
+  [{ delay: "1h", delayMs: 5 }, "either"],
+  [{ delaySeconds: 5 }, "use { delay: duration }"],
+  [{ idempotency_key: "k" }, "use { idempotencyKey }"],
+  [{ job: "a/b" }, `"job"`],
+  [{ job: 7 }, `"job"`],
+  [{ job: "paid", path: "/paid" }, "either"],
+  [{ onDuplicate: "skip" }, "a function"],
+  [{ requeueDead: false }, "removed"],
+  ["1 hour", "one object"]
+])("sends nothing if its options are %j", async (options, advice) => {
+  const fetch = () => expect.unreachable()
+  await expect(Enqueue.make({ server: () => "http://node.invalid", fetch })("mail", "", options as never))
+    .rejects.toMatchObject({ reason: "bad-request", retryable: false, message: expect.stringContaining(advice) })
+})
 
 it.each([
   { idempotencyKey: "" },
@@ -131,25 +137,10 @@ it.each([
   { idempotencyKey: Number.NaN }
 ])("rejects %j", (options) => expect(send(options)).rejects.toMatchObject({ reason: "bad-request", retryable: false }))
 
-it("warns about an unknown option, and about a key of a dead job", async () => {
-  const warn = vi.spyOn(console, "warn").mockImplementation(() => {})
-  onTestFinished(() => warn.mockRestore())
-  await send({ delaySeconds: 5 })
-  await send({ idempotencyKey: "k" }, "", `{"duplicate":true,"state":"dead"}`)
-  expect(warn.mock.calls).toEqual([[expect.stringContaining(`"delaySeconds"`)], [
-    expect.stringContaining("requeueDead")
-  ]])
+it("takes the options that a bundle of 0.11.0 passes for a typed job", async () => {
+  const options = { requeueDead: true, path: "/.shoal/jobs/paid", headers: {}, delayMs: 0, idempotencyKey: "k" }
+  expect(await keyOf(options)).toBe("k")
 })
-
-it.each([[{ job: "a/b" }, ""], [{ job: 7 }, ""], [{ job: "paid", path: "/paid" }, "paid"]])(
-  "sends a plain job, and warns, if %j names no typed job",
-  async (options, path) => {
-    const warn = vi.spyOn(console, "warn").mockImplementation(() => {})
-    onTestFinished(() => warn.mockRestore())
-    expect((await send(options)).url).toBe(`http://node.invalid/async-function/mail/${path}`)
-    expect(warn.mock.calls).toEqual([[expect.stringContaining(`"job"`)]])
-  }
-)
 
 it("sends a typed job's payload as JSON, even a string", async () => {
   const sent = await send({ job: "paid" }, "7")

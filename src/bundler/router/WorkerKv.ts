@@ -1,5 +1,5 @@
 /** Converts the arguments of a Worker's KV calls as workerd does. Shoal's own bindings reject them instead. Any other
- * argument is passed on, so that the binding can report it. */
+ * argument is passed on, so that the binding can reject it. */
 import * as RouterLink from "../../contract/protocol/RouterLink.ts"
 import * as Adapter from "./Adapter.ts"
 

@@ -1,5 +1,5 @@
 /** Typed background jobs. One declaration serves both the sender and the handler. */
-import * as Duration from "effect/Duration"
+import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import type * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -7,13 +7,15 @@ import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as JobHeaders from "../../contract/protocol/JobHeaders.ts"
 import * as TypedJobs from "../../contract/protocol/TypedJobs.ts"
+import * as Checks from "../EnqueueOptions.ts"
 import type { JobState } from "../Handler.ts"
+import * as KnownOptions from "../KnownOptions.ts"
 import { Call } from "./Call.ts"
 import { Platform } from "./Platform.ts"
 import * as Reporting from "./Reporting.ts"
 import * as Triggers from "./Triggers.ts"
 
-/** A job was not accepted, or not cancelled. `reason` is `bad-request` for an invalid payload, and otherwise the platform's, such as
+/** A job was not accepted, or not cancelled. `reason` is `bad-request` for an invalid payload or option, and otherwise the platform's, such as
  * `not-found` or `no-capacity`. After `unavailable`, the job may have been stored anyway. If `retryable` is true, a
  * retry may succeed and cannot create a duplicate. */
 export class EnqueueError extends Schema.TaggedError<EnqueueError>()("EnqueueError", {
@@ -35,11 +37,10 @@ export interface Options<A> {
 export interface EnqueueOptions {
   /** The time before the first attempt, up to 30 days. */
   readonly delay?: Duration.Input | undefined
-  /** Until the job expires, enqueuing a job of the same name with this key returns its ID instead. */
+  /** While a job of the same name with this key can still run, or has succeeded, enqueuing returns its ID instead. A dead
+   * or cancelled job is replaced. */
   readonly idempotencyKey?: string | undefined
-  /** If the key's job is dead, runs it again at once, with the payload that it had. */
-  readonly requeueDead?: boolean | undefined
-  /** Is called if the key already has a job, with that job's state after any requeue. */
+  /** Is called if the key has blocked this job, with the state of the key's job. */
   readonly onDuplicate?: ((state: JobState | undefined) => void) | undefined
 }
 
@@ -66,6 +67,12 @@ export interface Job<A> {
   readonly cancel: (id: string) => Effect.Effect<Option.Option<JobState>, EnqueueError, Platform>
 }
 
+const makeOptions: KnownOptions.KnownOptions<Options<unknown>> = {
+  payload: KnownOptions.unchecked,
+  function: KnownOptions.text
+}
+const enqueueOptions: KnownOptions.KnownOptions<EnqueueOptions> = Checks.shared
+
 /** Declares a job. Queued jobs refer to its name, which has up to 100 letters, digits, dots, hyphens and underscores.
  *
  * @example
@@ -74,6 +81,9 @@ export interface Job<A> {
  * const send = Welcome.enqueue({ to: "Ada" }, { delay: "1 hour" }) */
 export const make = <A>(name: string, options: Options<A>): Job<A> => {
   if (!TypedJobs.isName(name)) throw new TypeError(`"${name}" is not a job name: use ${TypedJobs.nameRule}`)
+  const problem = KnownOptions.findProblem("Job.make()", makeOptions, [options])
+  if (problem !== undefined) throw new TypeError(problem)
+
   const key = Triggers.jobKey(name)
   const codec = Schema.fromJsonString(Schema.toCodecJson(options.payload))
   const invalid = (problem: string): EnqueueError =>
@@ -96,7 +106,11 @@ export const make = <A>(name: string, options: Options<A>): Job<A> => {
   })
 
   const enqueue = Effect.fn(`enqueue ${name}`, { kind: "producer" })(
-    function*(payload: A, { delay = 0, idempotencyKey, onDuplicate, requeueDead }: EnqueueOptions = {}) {
+    function*(payload: A, wanted?: EnqueueOptions, ...more: ReadonlyArray<unknown>) {
+      const problem = KnownOptions.findProblem("enqueue()", enqueueOptions, [wanted, ...more])
+      if (problem !== undefined) return yield* invalid(problem)
+
+      const { delay, idempotencyKey, onDuplicate } = wanted || {}
       const platform = yield* Platform
       const target = yield* findTarget
       if (idempotencyKey === "") return yield* invalid("the idempotency key is empty")
@@ -104,12 +118,11 @@ export const make = <A>(name: string, options: Options<A>): Job<A> => {
 
       const hasKey = ![undefined, null, false].includes(idempotencyKey as never)
       const traceparent = yield* Effect.withFiber((fiber) => Effect.succeed(Reporting.traceparentOf(fiber)))
-      const delayMs = Duration.toMillis(Duration.fromInputUnsafe(delay))
+      const delayMs = Checks.toDelayMs(delay) ?? 0
       return yield* Effect.tryPromise({
         try: () =>
           platform.enqueue(target, body, {
             ...onDuplicate && { onDuplicate },
-            ...requeueDead && { requeueDead },
             path: TypedJobs.prefix + name,
             headers: { "content-type": "application/json", ...traceparent && { traceparent } },
             delayMs,

@@ -8,6 +8,8 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
+import * as KnownOptions from "../KnownOptions.ts"
+import * as Arguments from "../kv/Arguments.ts"
 import { type Code, isRetryable, KvError } from "../kv/KvError.ts"
 import type { PutOptions } from "../kv/Namespace.ts"
 import { Platform } from "./Platform.ts"
@@ -123,12 +125,54 @@ export interface Counters extends KvNamespace<number> {
   ) => Operation<number>
 }
 
+type Rest = ReadonlyArray<unknown>
+
+const { flag, unchecked } = KnownOptions
+
+const duration: KnownOptions.Rule = {
+  accepts: (value) => Option.isSome(Duration.fromInput(value as Duration.Input)),
+  expected: `a duration in units up to weeks, such as "30 days"`
+}
+const declaration: KnownOptions.KnownOptions<Options> = {
+  prefix: { accepts: (value) => typeof value === "string", expected: "a string" },
+  consistent: unchecked
+}
+const lifetime: KnownOptions.KnownOptions<Lifetime> = { timeToLive: duration, keepTtl: flag }
+const conditions: KnownOptions.KnownOptions<Conditions> = { ifVersion: unchecked, idempotencyKey: unchecked }
+const range: KnownOptions.KnownOptions<Range> = {
+  after: KnownOptions.text,
+  reverse: flag,
+  limit: { accepts: (value) => typeof value === "number" && !Number.isNaN(value), expected: "a number" }
+}
+
+/** The options of each method. */
+const known: Readonly<Record<keyof Counters, KnownOptions.KnownOptions>> = {
+  get: {},
+  getEntry: {},
+  getAll: {},
+  watch: {},
+  set: { ...lifetime, ...conditions },
+  update: lifetime,
+  modify: lifetime,
+  touch: conditions,
+  remove: conditions,
+  increment: { timeToLive: duration, idempotencyKey: unchecked },
+  keys: range,
+  entries: range
+}
+
+/** The types allow a method that needs one argument as the callback of `Effect.forEach` or `map`, which add an index. */
+const withoutIndex = (rest: Rest): Rest => typeof rest[0] === "number" ? [] : rest
+
 /** The latest expiration that the store accepts, in Unix seconds. It is in the year 5138. */
 const never = 1e11
 
 /** `forever` replaces an infinite lifetime. */
-const toOptions = ({ timeToLive, ...rest }: Conditions & Lifetime = {}, forever: PutOptions = {}): PutOptions => {
+const toOptions = (options: (Conditions & Lifetime) | undefined, forever: PutOptions = {}): PutOptions => {
+  const { timeToLive, ...rest } = options || {}
   if (timeToLive === undefined) return rest
+  if (!duration.accepts(timeToLive, rest)) throw new KvError("invalid", `timeToLive must be ${duration.expected}`)
+
   const expirationTtl = Duration.toSeconds(Duration.fromInputUnsafe(timeToLive))
   return { ...rest, ...expirationTtl === Infinity ? forever : { expirationTtl } }
 }
@@ -152,6 +196,16 @@ const makeAttempt =
         toOperation(binding, async (signal) => run(Transactions.select(kv(binding), binding, current), signal))
       )
     )
+
+/** Fails unless the method understands its last arguments. In a transaction, that fails the transaction too. */
+const check = (binding: string, method: keyof Counters, rest: Rest): Effect.Effect<void, NamespaceError> => {
+  const problem = KnownOptions.findProblem(`${method}()`, known[method], rest)
+  if (problem === undefined) return Effect.void
+
+  return Transactions.CurrentTransaction.use((current) =>
+    toOperation(binding, async () => current?.refuse(problem) ?? Promise.reject(new KvError("invalid", problem)))
+  )
+}
 
 const watch = <A>(
   binding: string,
@@ -191,7 +245,8 @@ export const transaction = <A, E, R>(
     )
   })
 
-/** Declares the values in a binding. They are stored as JSON, and the schema must be synchronous.
+/** Declares the values in a binding. They are stored as JSON, and the schema must be synchronous. Throws `KvError` for
+ * an unknown option.
  *
  * @example
  * const Carts = KvNamespace.make("DATA", Schema.Array(Schema.String), { prefix: "cart/" })
@@ -199,8 +254,9 @@ export const transaction = <A, E, R>(
 export const make = <A>(
   binding: string,
   schema: Schema.Codec<A, unknown>,
-  { consistent, prefix = "" }: Options = {}
+  options?: Options
 ): KvNamespace<A> => {
+  const { consistent, prefix = "" } = Arguments.toOptions<Options>("a KvNamespace", declaration, [options])
   const attempt = makeAttempt(binding)
   const codec = Schema.fromJsonString(Schema.toCodecJson(schema))
   const orThrow = (subject: string) =>
@@ -248,31 +304,50 @@ export const make = <A>(
     return limit <= 0 ? Stream.empty : Stream.paginate({ cursor: "", left: limit }, readPage)
   }
 
+  const checked = <B>(method: keyof Counters, rest: Rest, operation: Operation<B>): Operation<B> =>
+    Effect.andThen(check(binding, method, rest), operation)
+  const checkedStream = <B>(
+    method: keyof Counters,
+    rest: Rest,
+    open: () => Stream.Stream<B, NamespaceError, Platform>
+  ) => Stream.unwrap(Effect.map(check(binding, method, rest), open))
+
+  const get = (key: string) => attempt(async (kv) => toOption(await kv.read(prefix + key, consistent)))
+  const getAll = (keys: ReadonlyArray<string>) =>
+    attempt(async (kv) => {
+      const chunks = Array.chunksOf(keys.map((key) => prefix + key), maxBulkKeys)
+      return (await Promise.all(chunks.map((chunk) => kv.readAll(chunk, consistent)))).flat().map(toOption)
+    })
+
   return {
-    getEntry,
-    modify,
-    get: (key) => attempt(async (kv) => toOption(await kv.read(prefix + key, consistent))),
-    getAll: (keys) =>
-      attempt(async (kv) => {
-        const chunks = Array.chunksOf(keys.map((key) => prefix + key), maxBulkKeys)
-        return (await Promise.all(chunks.map((chunk) => kv.readAll(chunk, consistent)))).flat().map(toOption)
-      }),
-    set: (key, value, options) => attempt(async (kv) => kv.set(prefix + key, encode(value), toOptions(options))),
-    update: (key, change, options) =>
-      modify(key, (old) => {
+    get: (key, ...rest: Rest) => checked("get", withoutIndex(rest), get(key)),
+    getEntry: (key, ...rest: Rest) => checked("getEntry", withoutIndex(rest), getEntry(key)),
+    getAll: (keys, ...rest: Rest) => checked("getAll", withoutIndex(rest), getAll(keys)),
+    set: (key, value, ...rest) =>
+      checked("set", rest, attempt(async (kv) => kv.set(prefix + key, encode(value), toOptions(rest[0])))),
+    modify: (key, change, ...rest) => checked("modify", rest, modify(key, change, rest[0])),
+    update: (key, change, ...rest) => {
+      const replace = (old: Option.Option<A>): readonly [A, Option.Option<A>] => {
         const value = change(old)
         return [value, Option.some(value)]
-      }, options),
-    touch: (key, timeToLive, options) =>
-      Effect.map(attempt((kv) => kv.touch(prefix + key, toRenewal({ ...options, timeToLive }))), Option.fromNullOr),
-    remove: (key, options) => attempt((kv) => kv.delete(prefix + key, options)),
-    watch: (key) => watch(binding, prefix + key, toOption),
-    keys: (start = "", range: Range = {}) => Stream.map(list(start, range), ([key]) => key),
-    entries: (start = "", range = {}) =>
-      Stream.mapEffect(
-        list(start, range, "text"),
-        ([key, text]) => attempt(async () => [key, decode(String(text))] as const)
-      )
+      }
+      return checked("update", rest, modify(key, replace, rest[0]))
+    },
+    touch: (key, timeToLive, ...rest) => {
+      const renew = attempt((kv) => kv.touch(prefix + key, toRenewal({ ...rest[0], timeToLive })))
+      return checked("touch", rest, Effect.map(renew, Option.fromNullOr))
+    },
+    remove: (key, ...rest) => checked("remove", rest, attempt((kv) => kv.delete(prefix + key, rest[0]))),
+    watch: (key, ...rest: Rest) =>
+      checkedStream("watch", withoutIndex(rest), () => watch(binding, prefix + key, toOption)),
+    keys: (start: string = "", ...rest: [range?: Range | undefined]) =>
+      checkedStream("keys", withoutIndex(rest), () => Stream.map(list(start, rest[0] || {}), ([key]) => key)),
+    entries: (start = "", ...rest) =>
+      checkedStream("entries", rest, () =>
+        Stream.mapEffect(
+          list(start, rest[0] || {}, "text"),
+          ([key, text]) => attempt(async () => [key, decode(String(text))] as const)
+        ))
   }
 }
 
@@ -281,7 +356,11 @@ export const make = <A>(
  * @example
  * const Logins = KvNamespace.counters("DATA", { prefix: "logins/" })
  * const inLastMinute = Logins.increment("ada", 1, { timeToLive: "1 minute" }) */
-export const counters = (binding: string, { consistent, prefix = "" }: Options = {}): Counters => ({
-  ...make(binding, Schema.Int, { consistent, prefix }),
-  increment: (key, by, options) => makeAttempt(binding)((kv) => kv.increment(prefix + key, by, toOptions(options)))
+export const counters = (binding: string, options?: Options): Counters => ({
+  ...make(binding, Schema.Int, options),
+  increment: (key, by, ...rest) =>
+    Effect.andThen(
+      check(binding, "increment", rest),
+      makeAttempt(binding)((kv) => kv.increment((options?.prefix ?? "") + key, by, toOptions(rest[0])))
+    )
 })

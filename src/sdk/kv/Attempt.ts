@@ -1,5 +1,7 @@
 /** One run of a transaction's function. It reads from the store as usual, remembers the versions, and buffers its writes. */
 import type * as KvLink from "../../contract/protocol/KvLink.ts"
+import * as KnownOptions from "../KnownOptions.ts"
+import * as Arguments from "./Arguments.ts"
 import * as Commits from "./Commits.ts"
 import type * as Confirmed from "./Confirmed.ts"
 import { KvError } from "./KvError.ts"
@@ -10,11 +12,6 @@ import { noValue } from "./Wire.ts"
 
 type Content = Pick<KvLink.Found, "metadata" | "value"> | undefined
 type Rest = ReadonlyArray<unknown>
-type Options = Namespace.PutOptions & {
-  readonly type?: keyof Namespace.Values
-  readonly cacheTtl?: unknown
-  readonly consistent?: unknown
-}
 
 export interface Store {
   /** It may return a value that a commit has confirmed within `maxAgeMs`. */
@@ -33,19 +30,13 @@ const apply = (content: Content, change: KvLink.Change): Content => {
   return { ...content, value: Buffer.from(String(count)) }
 }
 
-/** Returns a method's options, which are its last argument. Anything that the method would ignore is an error. */
-const toOptions = (method: string, [options, ...rest]: Rest, known: ReadonlyArray<string>): Options => {
-  const fields = options ?? {}
-  const isKnown = ([name, value]: [string, unknown]): boolean =>
-    value === undefined || (known.includes(name) && (name !== "keepTtl" || typeof value === "boolean"))
-  const isPlain = Object.prototype.toString.call(fields) === "[object Object]"
-  if (isPlain && Object.entries(fields).every(isKnown) && rest.every((value) => value === undefined)) return fields
+type PutOptions = Namespace.UpdateOptions & Pick<Namespace.PutOptions, "metadata">
+type ReadOptions = Exclude<Namespace.Format<keyof Namespace.Values>, string>
 
-  const allowed = known.length === 0 ? "no options" : `only the options { ${known.join(", ")} }`
-  return Operations.invalid(`in a transaction, ${method}() takes ${allowed}`)
-}
+const putOptions: KnownOptions.KnownOptions<PutOptions> = { ...Arguments.update, metadata: KnownOptions.unchecked }
 
-const lifetimes = ["expirationTtl", "expiration"]
+const toOptions = <A>(method: string, rest: Rest, known: KnownOptions.KnownOptions<A>): Partial<A> =>
+  Arguments.toOptions(`a transaction's ${method}()`, known, rest)
 
 export class Attempt {
   readonly checks: Array<KvLink.Check> = []
@@ -69,7 +60,7 @@ export class Attempt {
     getWithMetadata: (key: unknown, ...rest: Rest) => this.#get(key, rest),
     put: (key: unknown, value: unknown, ...rest: Rest) =>
       this.#write(() => {
-        const options = toOptions("put", rest, [...lifetimes, "keepTtl", "metadata"])
+        const options = toOptions<PutOptions>("put", rest, putOptions)
         if (Values.isStream(value)) Operations.invalid("in a transaction, a value cannot be a stream")
 
         const fields = { keepsLifetime: options.keepTtl, metadata: Values.toJson(options.metadata) }
@@ -80,12 +71,13 @@ export class Attempt {
       }),
     delete: (key: unknown, ...rest: Rest) =>
       this.#write(() => {
-        toOptions("delete", rest, [])
+        toOptions("delete", rest, {})
         return [{ _tag: "Delete", key }, noValue]
       }),
     increment: (key: unknown, by: unknown = 1, ...rest: Rest) =>
       this.#write(() => {
-        const lifetime = Operations.lifetime(toOptions("increment", rest, lifetimes), this.#store.now)
+        const options = toOptions<Namespace.Lifetime>("increment", rest, Arguments.lifetime)
+        const lifetime = Operations.lifetime(options, this.#store.now)
         return [{ _tag: "Increment", key, by, ...lifetime }, noValue]
       })
   } as Namespace.Transaction
@@ -138,8 +130,8 @@ export class Attempt {
     [format, ...rest]: Rest
   ): Promise<{ readonly value: unknown; readonly metadata: unknown }> {
     const { changes, decode, stored } = this.#run(() => {
-      const options = typeof format === "string" ? { type: format } : format
-      const { cacheTtl, consistent, type } = toOptions("get", [options, ...rest], ["type", "cacheTtl", "consistent"])
+      const options = Arguments.expandFormat(format)
+      const { cacheTtl, consistent, type } = toOptions<ReadOptions>("get", [options, ...rest], Arguments.read)
       const decode = Values.decoderOf(type)
       const maxAgeMs = typeof cacheTtl === "number" && cacheTtl > 0 && consistent !== true ? 1000 * cacheTtl : undefined
       const { key } = Commits.toChange({ _tag: "Delete", key: Values.toKey(given) }, "", noValue)

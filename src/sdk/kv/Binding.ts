@@ -99,10 +99,7 @@ const makeUpdater = (send: Send, now: () => number): Updates =>
 
 const makeUpdate =
   (updater: Updates, now: () => number) =>
-  async (key: unknown, change: (text: string | null) => unknown, options?: Namespace.PutOptions | null) => {
-    for (const name of ["idempotencyKey", "ifVersion", "metadata"] as const) {
-      if (options?.[name] !== undefined) Operations.invalid(`an update takes no ${name}: use set`)
-    }
+  async (key: unknown, change: (text: string | null) => unknown, options?: Namespace.UpdateOptions) => {
     const given = Operations.lifetime(options ?? {}, now)
     const renews = (given.ttlMs ?? given.expiresAt) !== undefined && options?.keepTtl !== true
     // An invalid update must not fail the others in its batch.

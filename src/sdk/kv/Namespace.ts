@@ -136,8 +136,9 @@ export interface Namespace {
 
 /** A binding, such as `env.SESSIONS`. */
 export interface Binding extends Namespace {
-  /** Like `put`, and returns the key's new version. */
-  set(key: string, value: Value, options?: PutOptions): Promise<string>
+  /** Like `put`, and returns the key's new version. A number in place of the options is a lifetime in milliseconds, as
+   * Keyv passes it. */
+  set(key: string, value: Value, options?: PutOptions | number): Promise<string>
   /** Replaces a key's lifetime, and returns its new version. A missing key stays missing, and gives null. */
   touch(key: string, options: TouchOptions): Promise<string | null>
   /** Atomically replaces a key's text, and returns the result. Null stands for a missing key, so returning it deletes

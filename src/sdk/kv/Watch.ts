@@ -3,6 +3,8 @@
  *
  * Invariants: M5 (the watchers are bounded, and a key without any keeps nothing). */
 import type * as KvLink from "../../contract/protocol/KvLink.ts"
+import * as KnownOptions from "../KnownOptions.ts"
+import * as Arguments from "./Arguments.ts"
 import { KvError } from "./KvError.ts"
 import type * as Namespace from "./Namespace.ts"
 import * as Operations from "./Operations.ts"
@@ -186,16 +188,18 @@ class Watcher implements AsyncIterableIterator<unknown> {
   }
 }
 
-const toOptions = ([given, ...rest]: ReadonlyArray<unknown>): Namespace.WatchOptions<keyof Namespace.Values> => {
-  const options = typeof given === "string" ? { type: given } : given ?? {}
-  const isKnown = ([name, value]: [string, unknown]): boolean =>
-    value === undefined || name === "type" ||
-    (name === "signal" && (value === null || typeof Object(value).aborted === "boolean"))
-  const isPlain = Object.prototype.toString.call(options) === "[object Object]"
-  return isPlain && Object.entries(options).every(isKnown) && rest.every((value) => value === undefined)
-    ? options
-    : Operations.invalid("watch() takes a key, and the options { type, signal }")
+type Options = Namespace.WatchOptions<keyof Namespace.Values>
+
+const known: KnownOptions.KnownOptions<Options> = {
+  type: KnownOptions.unchecked,
+  signal: {
+    accepts: (value) => value === null || typeof Object(value).aborted === "boolean",
+    expected: "an AbortSignal"
+  }
 }
+
+const toOptions = ([format, ...rest]: ReadonlyArray<unknown>): Options =>
+  Arguments.toOptions<Options>("watch()", known, [Arguments.expandFormat(format), ...rest])
 
 export const make = (source: Source): Namespace.Transactional["watch"] => {
   const feeds = new Map<string, Feed>()

@@ -9,12 +9,8 @@ import * as KvStore from "../../../src/sdk/kv/KvStore.ts"
 import * as TestBinding from "./TestBinding.ts"
 
 let writes: Array<string>
-let warnings: Array<string>
 beforeEach(() => {
   writes = []
-  warnings = []
-  const spy = vi.spyOn(console, "warn").mockImplementation((text) => void warnings.push(text))
-  return () => spy.mockRestore()
 })
 
 const run: Run = async (head) => {
@@ -142,104 +138,66 @@ const inWorker = (): Kv.Binding => {
   return kv
 }
 
+const invalid = (message: string) => ({ code: "invalid", message: expect.stringContaining(message) })
+
 describe.each([["a binding", make], ["a Worker's binding", inWorker]])("%s", (_, open) => {
-  it.each(Object.keys(calls) as Array<keyof Kv.Binding>)(
-    "warns once about each thing that %s ignores",
-    async (name) => {
-      const kv = open()
-      const [values, options] = calls[name]
-      await call(kv, name, ...values, { ...options, unset: undefined }, undefined)
-      expect(warnings).toEqual([])
-
-      for (let i = 0; i < 2; i++) {
-        await call(kv, name, ...values, { ...options, expirationTTL: "secret", "secret@example.com": 1 })
-        await call(kv, name, ...values, options, "secret")
-      }
-      expect(warnings).toEqual(
-        [`the option "expirationTTL"`, "an unknown option", "arguments after its options"].map((subject) =>
-          expect.stringContaining(`${name}() ignores ${subject}`)
-        )
-      )
-      expect(warnings.join()).not.toContain("secret")
-    }
-  )
-
-  it.each([60, "EX", ["EX", 60], new Date(), () => {}])("still works with the options %s", async (options) => {
+  it.each(Object.keys(calls) as Array<keyof Kv.Binding>)("takes only the options of %s", async (name) => {
     const kv = open()
-    const names = ["put", "update", "delete", "increment", "list"] as const
-    for (const name of names) await call(kv, name, ...calls[name][0], options)
-    expect(warnings).toEqual(names.map((name) => expect.stringContaining(`${name}() ignores options that are not`)))
+    const [values, options] = calls[name]
+    const wrong = [
+      [{ ...options, unknown: "secret" }],
+      [{ ...options, "secret@example.com": 1 }],
+      [options, "secret"],
+      ["secret"],
+      [["secret"]],
+      [true],
+      [new Date()]
+    ]
+    for (const rest of wrong) {
+      const error = await call(kv, name, ...values, ...rest).catch((error: unknown) => error)
+      expect(error).toMatchObject({ code: "invalid" })
+      expect(String(error)).not.toContain("secret")
+    }
+    expect(writes).toEqual([])
+
+    await call(kv, name, ...values, { ...options, unset: undefined }, undefined)
   })
 })
 
-it.each<[ReadonlyArray<unknown>, string]>([
-  [["EX", 60], "for EX, use { expirationTtl: seconds }"],
-  [[["px", 60, "nx"]], "milliseconds / 1000 }; for NX, use { ifVersion: null }"],
-  [[{ EX: 60 }], "for EX, use { expirationTtl: seconds }"],
-  [[{ ex: 1 }], "for EX,"],
-  [[{ NX: true, expirationTtl: 60 }], "for NX, use { ifVersion: null }"],
-  [[{ xx: true }], "for XX, use { ifVersion }"],
-  [[{ EXAT: 1 }], "for EXAT, use { expiration: seconds }"],
-  [[{ pxat: 1 }], "for PXAT, use { expiration: milliseconds / 1000 }"],
-  [["KEEPTTL"], "for KEEPTTL, use { keepTtl: true }"],
-  [[{ IFEQ: "" }], "for IFEQ, use update()"],
-  [[{ GET: true }], "for GET, use update()"],
-  [[{ condition: "NX" }], "for NX,"],
-  [[{ expiration: { type: "PX", value: 60 } }], "for PX,"],
-  [[60, "NX"], "for NX,"],
-  [[{ expirationTtl: 60 }, "NX"], "for NX,"],
-  [[60, 1], "must be an object"],
-  [["60"], "must be an object"],
-  [[true], "must be an object"]
-])("stores nothing if the options of `set` are %j", async (rest, advice) => {
-  await expect(call(make(), "set", "code", "1234", ...rest))
-    .rejects.toMatchObject({ code: "invalid", message: expect.stringContaining(advice) })
-  expect(writes).toEqual([])
+describe.each(["put", "set"] as const)("%s", (name) => {
+  it.each<[ReadonlyArray<unknown>, string]>([
+    [["EX", 60], "for EX, use { expirationTtl: seconds }"],
+    [[["px", 60, "nx"]], "milliseconds / 1000 }; for nx, use { ifVersion: null }"],
+    [[{ EX: 60 }], "for EX, use { expirationTtl: seconds }"],
+    [[{ ttl: 60 }], "{ expirationTtl: seconds }"],
+    [[{ expirationTTL: 60 }], "use { expirationTtl }"],
+    [[{ NX: true, expirationTtl: 60 }], "for NX, use { ifVersion: null }"],
+    [[{ EXAT: 1 }], "for EXAT, use { expiration: seconds }"],
+    [["KEEPTTL"], "for KEEPTTL, use { keepTtl }"],
+    [[{ condition: "NX" }], "use { ifVersion"],
+    [[{ expiration: { type: "PX", value: 60 } }], "expiration must be in seconds"],
+    [[{ keepTtl: "yes" }], "true or false"],
+    [[60, "NX"], "for NX,"]
+  ])("stores nothing, and names the right option, if given %j", async (rest, advice) => {
+    await expect(call(make(), name, "code", "1234", ...rest)).rejects.toMatchObject(invalid(advice))
+    expect(writes).toEqual([])
+  })
 })
 
-it.each<[keyof Kv.Binding, ...ReadonlyArray<unknown>]>([
-  ["set", 2500],
-  ["set", 2500, undefined],
-  ["set", { ttl: 60 }],
-  ["set", { NX: false, EX: null, keepTtl: true }],
-  ["set", { EX: 0, px: Number.NaN }],
-  ["set", { keepTTL: true }],
-  ["set", { condition: "new", metadata: "EX" }],
-  ["set", { EX: 60, expirationTtl: 60 }],
-  ["set", { nx: true, ifVersion: null }],
-  ["put", { EX: 60, NX: true }]
-])("only warns if the options of `%s` are %j", async (name, ...rest) => {
-  await call(make(), name, "code", "1234", ...rest)
-  expect(writes).toEqual(["code"])
-  expect(warnings[0]).toContain(`${name}() ignores`)
+it("rejects a prefix in place of a listing's options, and another method's option", async () => {
+  await expect(call(make(), "list", "ada/")).rejects.toMatchObject(invalid("{ prefix,"))
+  await expect(call(make(), "delete", "a", { expirationTtl: 60 })).rejects.toMatchObject(invalid("expirationTtl"))
+  await expect(call(make(), "put", "a", "", 60)).rejects.toMatchObject(invalid("expirationTtl"))
 })
 
-it("accepts a falsy value for options, and a format for a read's", async () => {
-  const kv = make()
-  await call(kv, "get", "a", "text")
-  await call(kv, "set", "a", "", null)
-  expect(warnings).toEqual([])
-
-  await call(kv, "set", "b", "", false)
-  expect(writes).toEqual(["a", "b"])
-})
-
-it("warns about another method's option, and about a value that has no effect", async () => {
-  await call(make(), "delete", "a", { expirationTtl: 60 })
-  await call(make(), "put", "a", "", { keepTtl: "yes" })
-  expect(warnings).toEqual([
-    expect.stringContaining(`delete() ignores the option "expirationTtl"`),
-    expect.stringContaining(`put() ignores this value of "keepTtl"`)
-  ])
-})
-
-it("bounds its warnings, and has none for a call that fails", async () => {
-  await expect(call(Binding.unbound("DATA"), "put", "a", "", { ttl: 1 })).rejects.toMatchObject({ code: "unbound" })
-  expect(warnings).toEqual([])
-
-  const kv = make()
-  for (let i = 0; i < 500; i++) {
-    await call(kv, "put", "a", "", { [String(i).replace(/\d/g, (n) => "abcdefghij".charAt(+n))]: 1 })
-  }
-  expect(warnings).toHaveLength(64)
+it.each<[string, keyof Kv.Binding, unknown, number | undefined]>([
+  ["Keyv's lifetime", "set", 2500, 2500],
+  ["Keyv's absent lifetime", "set", 0, undefined],
+  ["unstorage's lifetime", "put", { expirationTtl: 60, ttl: 5 }, 60_000],
+  ["options that are switched off", "put", false, undefined],
+  ["null for options", "put", null, undefined]
+])("takes %s", async (_, name, options, ttlMs) => {
+  const sent = vi.fn(run)
+  await call(TestBinding.make("DATA", sent), name, "a", "", options)
+  expect(sent.mock.calls.map(([head]) => head)).toMatchObject([{ _tag: "Put", ttlMs }])
 })

@@ -49,9 +49,8 @@ const misuse = async (kv: Kv.Binding) => {
   const call = (method: keyof Kv.Binding, ...values: ReadonlyArray<unknown>): Promise<unknown> =>
     Reflect.apply(kv[method], kv, values)
   const code = await call("set", "code", "1234", "EX", 60).catch(({ code }) => code)
-  const stored = await kv.get("code")
-  for (let i = 0; i < 2; i++) await call("put", "misspelled", "kept", { ttl: 60 })
-  return [code, stored, await kv.get("misspelled", { cacheTtl: 60 })]
+  const misspelled = await call("put", "code", "1234", { ttl: 60 }).catch(({ code }) => code)
+  return [code, misspelled, await kv.get("code", { cacheTtl: 60 })]
 }
 
 type Env = { DATA: Kv.Binding; WRAPPED: Kv.Binding; SHOAL_SERVER: string }
