@@ -41,6 +41,8 @@ export const finish = async (kind, id) => {
 export const checkJobs = async (jobs) => {
   for (const [kind, { key, node, ...before }] of Object.entries(jobs)) {
     none(`the ${kind} job changed`, changes(before, await until(`the ${kind} job is found`, () => job(before.id))))
+    // Their keys are free, so a new job would replace the stored one.
+    if (kind === "dead" || kind === "cancelled") continue
     assert.equal(await enqueue(1, "mailer", kind, { "idempotency-key": key }), before.id, `the key of the ${kind} job is forgotten`)
   }
   received["/job"].length = 0
