@@ -85,7 +85,7 @@ export const awaited = (survey: Survey): ReadonlyArray<Layout.Seat> => {
     const { hasQuorum, missing } = Majority.count(layout, voteOf)
     const isMissing = ({ copy }: Layout.Seat): boolean => Layout.includes(missing, copy)
 
-    // A holder that has restarted cannot tell whether the others saw it exit, and went on alone.
+    // A holder that has restarted may have an older file, as from a disk's snapshot, so it wins no tie.
     const isInformed = survivors.length > 0 ||
       layout.active.filter(isReached).length > layout.active.filter(isMissing).length
     if (hasQuorum && isInformed) return []
