@@ -102,9 +102,10 @@ export class Contacts {
     return this.#contacts.get(copy)?.response._tag === "Answered"
   }
 
-  isVerified({ copy }: Layout.Seat): boolean {
+  /** Also true until the holder has been asked. */
+  mayBeVerified({ copy }: Layout.Seat): boolean {
     const response = this.#contacts.get(copy)?.response
-    return response?._tag === "Answered" && response.isVerified
+    return response === undefined || (response._tag === "Answered" && response.isVerified)
   }
 
   /** Whether no later term can have started. */

@@ -65,7 +65,9 @@ export class HolderPings {
     if (layout === undefined) return this.#divergedTerm(store.known)
 
     // Checksums do not reveal a row that is missing or outdated, so an unverified copy is the last resort.
-    if (verification !== undefined && layout.active.some((seat) => this.contacts.isVerified(seat))) return undefined
+    if (verification !== undefined && this.#others(layout.active).some((seat) => this.contacts.mayBeVerified(seat))) {
+      return undefined
+    }
     if (this.#hasLease(layout)) return layout
     // After a pause, only the master can tell whether the other holders have been replaced.
     if (store.reviewedAt < this.#awakeSince) return undefined
