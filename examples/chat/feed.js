@@ -14,7 +14,7 @@ export async function* follow(kv, seen, signal) {
     // A watch may skip values, so read any messages in between.
     while (last !== null && seen < last.id) {
       seen++
-      yield seen === last.id ? last : await kv.get(`message/${seen}`, { type: "json", consistent: true })
+      yield seen === last.id ? last : await kv.get(`message/${seen}`, "json")
     }
   }
 }

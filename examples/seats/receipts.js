@@ -3,9 +3,9 @@ export const enqueueReceipt = (context, id) =>
 
 // The job. It can run more than once, so the mail service must ignore a repeat.
 export const sendReceipt = async (env, id) => {
-  if (await env.SHOP.get(`unsent/${id}`, { consistent: true }) === null) return
+  if (await env.SHOP.get(`unsent/${id}`) === null) return
 
-  const body = await env.SHOP.get(`order/${id}`, { consistent: true })
+  const body = await env.SHOP.get(`order/${id}`)
   const response = await fetch(env.MAIL_URL, { method: "POST", headers: { "idempotency-key": id }, body })
   if (!response.ok) throw new Error(`the mail service responded with ${response.status}`)
   await env.SHOP.delete(`unsent/${id}`)

@@ -24,7 +24,7 @@ export const makeStore = (kv) => {
 
   return Object.assign(new session.Store(), {
     // A node that is cut off fails the request, instead of accepting a session that has been destroyed elsewhere.
-    get: callbackify((id) => kv.get(id, { type: "json", consistent: true })),
+    get: callbackify((id) => kv.get(id, "json")),
     set: callbackify((id, data) => save(id, data, () => JSON.stringify(data))),
     // express-session also calls this instead of `set` if only the cookie has changed.
     touch: callbackify((id, data) =>

@@ -17,8 +17,7 @@ export const State = Schema.Literals(["held", "paid", "final", "rejected", "expi
 const Order = Schema.Struct({ ...Cart.fields, state: State, payment: Schema.optional(Schema.String) })
 type Order = typeof Order.Type
 
-const table = <A>(prefix: string, schema: Schema.Codec<A, unknown>) =>
-  KvNamespace.make("SHOP", schema, { prefix, consistent: true })
+const table = <A>(prefix: string, schema: Schema.Codec<A, unknown>) => KvNamespace.make("SHOP", schema, { prefix })
 
 export const Users = table("user/", User)
 export const Orders = table("order/", Order)
