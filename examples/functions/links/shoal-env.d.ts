@@ -2,7 +2,7 @@
 import type { Kv } from "shoal/kv"
 
 export interface Env {
-  readonly LIMITS: Kv.Binding
-  readonly LINKS: Kv.Binding
+  readonly LIMITS: Kv.Transactional
+  readonly LINKS: Kv.Transactional
   readonly SHOAL_SERVER: string
 }
