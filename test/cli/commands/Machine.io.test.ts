@@ -19,6 +19,7 @@ import { Session } from "../../../src/cli/Session.ts"
 import * as Floor from "../../../src/library/cluster/state/Floor.ts"
 import * as ClusterKey from "../../../src/library/membership/ClusterKey.ts"
 import { answering } from "../fixtures/Answering.ts"
+import * as KvPair from "../fixtures/KvPair.ts"
 import * as Sessions from "../fixtures/Sessions.ts"
 import * as FakeMachines from "../machine/FakeMachines.ts"
 
@@ -93,12 +94,12 @@ afterEach(() => {
 })
 
 /** Runs a command, and returns its JSON output or error along with stderr. */
-const run = async (command: Effect.Effect<void, Parameters<typeof toJson>[0], Session>) => {
+const run = async (command: Effect.Effect<void, Parameters<typeof toJson>[0], Session>, isJson = true) => {
   const { printed, session } = Sessions.make()
   const env = { XDG_CONFIG_HOME: folder, SHOAL_NODE_MIRROR: node.url }
   const entry = Path.join(folder, "cli/cli/main.js")
   const result = await Effect.runPromise(command.pipe(
-    Effect.match({ onFailure: toJson, onSuccess: () => JSON.parse(printed.stdout) }),
+    Effect.match({ onFailure: toJson, onSuccess: () => isJson ? JSON.parse(printed.stdout) : {} }),
     Effect.provideService(Session, { ...session, version: "0.12.0", entry, env })
   ))
   return { ...result, stderr: printed.stderr, stdout: printed.stdout }
@@ -106,7 +107,10 @@ const run = async (command: Effect.Effect<void, Parameters<typeof toJson>[0], Se
 const shared = { context: undefined, dryRun: false, json: true }
 const unset = { config: undefined, key: undefined, keyFile: undefined }
 const source = { nodeVersion: undefined, nodeMirror: undefined, nodeArchive: undefined }
-const adding = (destination: string, flags = {}) => run(add({ ...shared, ...unset, ...source, destination, ...flags }))
+const adding = (destination: string, flags = {}) => {
+  const all = { ...shared, ...unset, ...source, destination, ...flags }
+  return run(add(all), all.json)
+}
 const removing = (name: string, flags = {}) => run(remove({ ...shared, name, force: false, ...flags }))
 
 const first = {
@@ -156,6 +160,22 @@ describe("shoal machine add", { concurrent: false }, () => {
     expect(own.read("install.script")).toContain(`'${key(2)}\n${key(1)}'`)
     expect(own.read("install.script")).toContain("/opt/shoal/releases/0.13.0/cli/main.js")
     expect(web.read("seeds.script")).toContain(`"add":["10.0.0.2:7946"]`)
+  })
+
+  it.each([
+    ["names the node that the key-value store depends on", KvPair.responses("web"), "stops if web fails"],
+    ["says where to find that node if it is not known yet", {}, "which `shoal kv status` names"]
+  ])("%s, once there are two", async (_, store, note) => {
+    logIn("web")
+    existing("web", running(first, { keys: [key(1)], primary: await fingerprint(key(1)) }))
+      .write({ pack: execFileSync("tar", ["-czf", "-", "-C", `${folder}/cli`, "."]) })
+    const own = fresh({}, { route: "10.0.0.1 dev eth1 src 10.0.0.2 uid 0" })
+    Object.assign(served, store)
+    served["/system/members"] = () => [
+      member("web", "10.0.0.1:7946"),
+      ...Fs.existsSync(own.path("install.script")) ? [member("web-2", "10.0.0.2:7946")] : []
+    ]
+    expect(await adding("root@new", { json: false })).toMatchObject({ stdout: expect.stringContaining(note) })
   })
 
   it.each(["a; reboot", "-oProxyCommand=x", "$(id)@a", "a`id`", "a b", "root@-a", "", "a\nb", "a:22"])(

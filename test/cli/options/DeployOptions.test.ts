@@ -20,6 +20,11 @@ it.effect("omits switches that are off, and keeps zero", () =>
     expect(yield* resolve({ singleInstance: false }, { singleInstance: true })).toStrictEqual({ singleInstance: true })
   }))
 
+it.effect("keeps a switch that is off if it is on by default", () =>
+  Effect.gen(function*() {
+    expect(yield* resolve({}, { transactions: false })).toStrictEqual({ transactions: false })
+  }))
+
 it.effect.each(
   [
     ["--health", { health: "healthz" }],
