@@ -17,7 +17,7 @@ const repeat = 10
 const starters: Readonly<Record<string, () => Promise<Engines.Engine>>> = {
   shoal: async () => {
     const code = Fs.readFileSync(new URL("durable/bank.js", import.meta.url), "utf8")
-    const clocks = await Engines.startShoal("bank", code, { kv: { BANK: "bank" }, transactions: true })
+    const clocks = await Engines.startShoal("bank", code, { kv: { BANK: "bank" } })
     await Engines.post(1, "/function/bank", { operation: "put", repeat })
     await Store.awaitHolders(Engines.nodes)
     const send: Engines.Engine["send"] = (body, caller) => Engines.post((caller + 1) % 3, "/function/bank", body)

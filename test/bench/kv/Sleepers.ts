@@ -66,7 +66,7 @@ export const run = async (options: Options): Promise<void> => {
     service: "flows",
     bundle: Buffer.from(code).toString("base64"),
     limits: { idleMs: 5000, memoryMb: 256 },
-    options: { kv: { FLOWS: "flows" }, transactions: true }
+    options: { kv: { FLOWS: "flows" } }
   }
   const deployed = await Fleet.admin(0, "/system/functions", JSON.stringify(request))
   if (deployed.status !== 200) throw new Error(Fleet.describe(deployed))

@@ -38,7 +38,7 @@ const bundle = async (): Promise<string> => {
 const starters: Readonly<Record<string, () => Promise<Engines.Engine>>> = {
   shoal: async () => {
     // Each peer has one application process too. Here, a second instance would share the cores of the first.
-    const options = { kv: { FLOWS: "flows" }, transactions: true, singleInstance: true }
+    const options = { kv: { FLOWS: "flows" }, singleInstance: true }
     const clocks = await Engines.startShoal("flows", await bundle(), options)
     await Engines.post(1, "/function/flows", { id: "first", steps: 1, bytes: 0 })
     const primary = await Store.awaitHolders(Engines.nodes)

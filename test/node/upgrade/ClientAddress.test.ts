@@ -43,7 +43,7 @@ describe("ClientAddress", () => {
         const node = make(host)
         yield* ClientAddress.take(3, node)
         assert.deepStrictEqual(node.announced(), { shop: 1, ...meta, http })
-        assert.deepStrictEqual(node.decoded(), { ...meta, http, level: 9 })
+        assert.deepStrictEqual(node.decoded(), { ...meta, http, level: 10 })
       }
     }))
 
@@ -52,6 +52,6 @@ describe("ClientAddress", () => {
       const node = make("0.0.0.0")
       const error = yield* Effect.flip(ClientAddress.take(7, node))
       assert.strictEqual(error.message, "the socket that was handed over is not for TCP")
-      assert.deepStrictEqual(node.decoded(), { ...meta, level: 9 })
+      assert.deepStrictEqual(node.decoded(), { ...meta, level: 10 })
     }))
 })

@@ -155,7 +155,6 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
     "POST /system/alerts/test",
     "GET /system/kv",
     "POST /system/kv/recover",
-    "PUT /system/kv/tiebreaker",
     "GET /system/kv/engine",
     "POST /system/kv/move",
     "DELETE /system/kv/move",

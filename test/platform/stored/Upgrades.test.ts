@@ -62,6 +62,18 @@ describe("the catalog's record", () => {
       .toMatchObject({ failure: { detail: expect.stringContaining("0.11.0") } })
   })
 
+  it.each([["0.11.0", "restore a backup"], ["0.12.0", undefined]])(
+    "decides on a downgrade to %s",
+    (version, refusal) => {
+      const offered = { ...UpgradeRecord.empty, found: releaseOf(version) }
+      expect(Commands.applyCommand(offered, { _tag: "apply", version }, contextOf("0.12.1"))).toMatchObject(
+        refusal === undefined
+          ? { success: { upgrade: { program: { version } } } }
+          : { failure: { detail: expect.stringContaining(refusal) } }
+      )
+    }
+  )
+
   it("can roll back to 0.11.0", () => {
     const record = read(stored("0.11.0", "0.12.0", "promoted"))
     expect(Commands.applyCommand(record, { _tag: "abort" }, contextOf("0.12.0")))

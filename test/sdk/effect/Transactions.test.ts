@@ -9,7 +9,7 @@ const Seats = KvNamespace.counters("SHOP", { prefix: "seats/" })
 const Orders = KvNamespace.make("SHOP", Schema.Struct({ user: Schema.String }), { prefix: "orders/" })
 const Other = KvNamespace.counters("OTHER")
 const handler = () => new Response()
-const platform = TestFunctions.layer({ app: { handler, kv: ["SHOP", "OTHER"], transactions: true } })
+const platform = TestFunctions.layer({ app: { handler, kv: ["SHOP", "OTHER"] } })
 const transaction = <A, E, R>(effect: Effect.Effect<A, E, R>) => KvNamespace.transaction("SHOP", effect)
 
 const place = (id: string) =>
@@ -84,9 +84,9 @@ it.effect("streams the entries of a range, across pages", () =>
     expect([entries.length, entries[0], entries.at(-1)]).toEqual([1100, ["2149", 2149], ["1050", 1050]])
   }).pipe(Effect.provide(platform)))
 
-it("says how to ask for transactions", async () => {
+it("refuses a function that forbids transactions", async () => {
   const fetch = (_: Request, { SHOP }: { SHOP: ReturnType<TestFunctions.Harness["kv"]> }) =>
     SHOP.transaction((tx) => tx.put("a", "")).then(() => new Response(), ({ message }) => new Response(message))
-  await using functions = await TestFunctions.start({ app: { handler: { fetch }, kv: ["SHOP"] } })
-  expect(await (await functions.fetch("app")).text()).toContain(`set "transactions": true`)
+  await using functions = await TestFunctions.start({ app: { handler: { fetch }, kv: ["SHOP"], transactions: false } })
+  expect(await (await functions.fetch("app")).text()).toContain(`remove "transactions": false`)
 })

@@ -7,7 +7,7 @@ import type { Transactional } from "../../../src/sdk/kv/Namespace.ts"
 import * as TestFunctions from "../../../src/testing/TestFunctions.ts"
 
 const Seats = KvNamespace.counters("SHOP", { prefix: "seats/" })
-const platform = TestFunctions.layer({ app: { handler: () => new Response(), kv: ["SHOP"], transactions: true } })
+const platform = TestFunctions.layer({ app: { handler: () => new Response(), kv: ["SHOP"] } })
 
 describe("KvNamespace.watch", () => {
   it.effect("emits typed values, and an expiry in virtual time", () =>

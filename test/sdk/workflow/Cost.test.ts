@@ -46,7 +46,7 @@ describe.runIf(isSupported)("a workflow's cost", () => {
     const route = HttpRouter.add("GET", "/:id", Effect.map(Effect.orDie(execute), HttpServerResponse.text))
     const engine = Layer.provide(Functions.layerWorkflows("FLOWS"), layerCounting(counts))
     const handler = Functions.run(Layer.provideMerge(Layer.merge(order, route), engine))
-    await using functions = await TestFunctions.start({ app: { handler, kv: ["FLOWS"], transactions: true } })
+    await using functions = await TestFunctions.start({ app: { handler, kv: ["FLOWS"] } })
 
     await functions.fetch("app/first")
     counts.clear()

@@ -250,13 +250,12 @@ describe("Functions.layerWorkflows", () => {
     })
 
   it.runIf(isSupported)("fails a function's start without its binding, or without transactions", async () => {
-    await expect(startWith({ kv: ["FLOWS"] })).rejects.toThrow(`set "transactions": true`)
-    await expect(startWith({ kv: ["OTHER"], transactions: true })).rejects.toThrow("there is no binding FLOWS")
+    await expect(startWith({ kv: ["FLOWS"], transactions: false })).rejects.toThrow(`remove "transactions": false`)
+    await expect(startWith({ kv: ["OTHER"] })).rejects.toThrow("there is no binding FLOWS")
   })
 
   it.runIf(!isSupported)(
     "names the release of Effect that it needs",
-    () =>
-      expect(startWith({ kv: ["FLOWS"], transactions: true })).rejects.toThrow("needs Effect 4.2.2 or later, not 4.1.0")
+    () => expect(startWith({ kv: ["FLOWS"] })).rejects.toThrow("needs Effect 4.2.2 or later, not 4.1.0")
   )
 })

@@ -270,7 +270,7 @@ const engines = {
   }),
   "Shoal's engine": (handlers: Layer.Layer<never, never, Engine>) => {
     const handler = Functions.run(Layer.provide(handlers, Functions.layerWorkflows("FLOWS")))
-    const functions = TestFunctions.layer({ app: { handler, kv: ["FLOWS"], transactions: true } }, { silent: true })
+    const functions = TestFunctions.layer({ app: { handler, kv: ["FLOWS"] } }, { silent: true })
     return {
       layer: Layer.orDie(Layer.provide(Functions.layerWorkflows("FLOWS"), functions)),
       settle: TestClock.adjust(0)

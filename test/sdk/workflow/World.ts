@@ -92,7 +92,7 @@ export const start = async (handlers: Handlers, settings: object = {}, latency: 
         Layer.provide(Functions.layerWorkflows("FLOWS"), layerLatency(latency))
       )
     )
-  const app = { handler: appOf(handlers), kv: ["FLOWS"], transactions: true, ...settings }
+  const app = { handler: appOf(handlers), kv: ["FLOWS"], ...settings }
   const functions = await TestFunctions.start({ app }, { silent: true })
 
   /** Runs an effect in a call of the function, and returns its result or the status of its failure. */

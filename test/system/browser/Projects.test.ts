@@ -82,7 +82,7 @@ beforeAll(async () => {
   ])
   await deploy({
     ...Object.fromEntries(others),
-    "fns/flows/function.json": JSON.stringify({ kv: ["FLOWS"], transactions: true }),
+    "fns/flows/function.json": JSON.stringify({ kv: ["FLOWS"] }),
     "fns/flows/index.js": flows
   })
   await deploy({ "fns/cart/index.js": cart("second") })

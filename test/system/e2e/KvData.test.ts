@@ -107,10 +107,9 @@ it("limits a namespace, and names the largest ones only to those who may see the
     .toMatchObject([{ name: "shop/OWN" }])
 })
 
-it("offers two nodes a tiebreaker", async () => {
-  expect(await site.run("kv", "status")).toContain("shoal kv tiebreaker on")
-  expect(await site.run("kv", "tiebreaker", "on")).toMatch(/^tiebreaker n\d/m)
-  expect(await json("kv", "tiebreaker", "off")).toMatchObject({ tiebreaker: null })
+it("names the node that two holders depend on", async () => {
+  const { tiebreaker } = await json("kv", "status")
+  expect(await site.run("kv", "status")).toContain(`the key-value store stops if ${tiebreaker} fails`)
 })
 
 it("carries the largest value through an import, a backup and a restore", async () => {

@@ -28,15 +28,14 @@ const stderrOf = async (...args: ReadonlyArray<string>) => (await site.attempt(a
 beforeAll(async () => void (site = await Site.start(2, { args: ["--isolation=required"] })))
 afterAll(() => site?.cluster.stop())
 
-it("refuses a function that has not asked for them", async () => {
-  await site.deploy("bank", files({}))
-  expect(await call()).toContain(`set "transactions": true`)
+it("refuses a function that forbids them", async () => {
+  await site.deploy("bank", files({ transactions: false }))
+  expect(await call()).toContain(`remove "transactions": false`)
 })
 
-it("turns the tiebreaker on, and keeps it on", async () => {
-  expect(await stderrOf("deploy", site.write("bank", files({ transactions: true })))).toContain("tiebreaker")
+it("allows them by default", async () => {
+  await site.deploy("bank", files({}))
   await expect.poll(() => call()).toBe("counted")
-  expect(await stderrOf("kv", "tiebreaker", "off")).toContain("the transactions of bank")
 })
 
 it("commits over HTTP, and names the check that failed", async () => {
@@ -49,23 +48,23 @@ it("commits over HTTP, and names the check that failed", async () => {
   expect(await site.run("kv", "get", "bank/BANK", "sold")).toBe("1")
 })
 
-it("turns the tiebreaker on again for a rollback and for a restore", async () => {
+it("warns that a restore is not atomic", async () => {
   const backup = Path.join(site.cluster.folder, "backup.tar")
   await site.run("backup", backup)
-  await site.run("deploy", site.write("bank", files({ transactions: false })))
-  await site.run("kv", "tiebreaker", "off")
-  await site.run("rollback", "bank")
-  await expect.poll(() => call()).toBe("counted")
-
   await site.run("remove", "bank")
-  await site.run("kv", "tiebreaker", "off")
   expect(await stderrOf("restore", backup)).toContain("bank/BANK will be restored key by key")
   await expect.poll(() => call()).toBe("counted")
 })
 
-it("warns that a forgotten holder must have stopped", async () => {
-  site.cluster.node("n1").kill("SIGKILL")
-  await expect.poll(() => stderrOf("forget", "n1"), { interval: 1000 })
-    .toContain("the transactions of bank may not be atomic if n1 still runs")
-  await expect.poll(() => call()).toBe("counted")
+it("continues without the tiebreaker only after a recovery", async () => {
+  const { tiebreaker } = JSON.parse(await site.run("kv", "status", "--json"))
+  const survivor = site.cluster.node(tiebreaker === "n1" ? "n2" : "n1")
+  const server = `--server=${survivor.http}`
+  site.cluster.node(tiebreaker).kill("SIGKILL")
+  await expect.poll(() => stderrOf("forget", tiebreaker, server), { interval: 1000 })
+    .toContain("shoal kv recover --accept-loss")
+
+  expect(await stderrOf("kv", "recover", "--accept-loss", server)).toContain(`keeps the copy on ${survivor.name}`)
+  await site.run("forget", tiebreaker, server)
+  await expect.poll(async () => (await survivor.call("/function/bank")).body).toBe("counted")
 })

@@ -109,7 +109,7 @@ it("gives a command transactions and watches through shoal/kv", async () => {
     console.log("watched")`
   const folder = site.write("tool", {
     "package.json": JSON.stringify({ type: "module", scripts: { start: "node server.js" } }),
-    "function.json": JSON.stringify({ kv: ["DATA"], transactions: true }),
+    "function.json": JSON.stringify({ kv: ["DATA"] }),
     "server.js":
       `import { createServer } from "node:http"; createServer((_, out) => out.end()).listen(process.env.PORT)`,
     "source.js": command

@@ -16,7 +16,7 @@ beforeAll(async () => void (site = await Site.start(2, { args: ["--isolation=req
 afterAll(() => site?.cluster.stop())
 
 /** Writes a project with a variant of the example, whose imports lead to this repository. */
-const writeProject = (source: string, settings: object = { transactions: true }): string => {
+const writeProject = (source: string, settings: object = {}): string => {
   const folder = site.write("shop", {
     "shoal.json": JSON.stringify({ name: "shop", functions: ["orders", "sender"] }),
     "orders/function.json": JSON.stringify({ kv: ["FLOWS"], ...settings }),
@@ -70,7 +70,7 @@ it("is hidden from another function's token, and is only visible to a reader", a
 })
 
 it("stops a deploy that would strand it", async () => {
-  const { code: exitCode, stderr } = await site.attempt(["deploy", writeProject(code, {})])
+  const { code: exitCode, stderr } = await site.attempt(["deploy", writeProject(code, { transactions: false })])
   expect([exitCode, stderr]).toEqual([1, expect.stringContaining("1 unfinished workflow execution of orders")])
 })
 

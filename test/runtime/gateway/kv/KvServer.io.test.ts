@@ -28,6 +28,27 @@ const begin = async ({ token, url }: { token: string; url: URL }, head: string, 
 }
 
 describe("a binding", () => {
+  it("reads the local copy only if it is asked to, like the HTTP API", async () => {
+    await using world = await KvWorld.make()
+    const { http, kv, seen } = world
+    await kv.get("a")
+    await kv.get("a", { consistent: false })
+    for (const path of ["/KV/a", "/KV/a?consistent=false", "/KV", "/KV?consistent=false"]) await http("GET", path)
+    expect(seen.map((read) => "allowsStale" in read && read.allowsStale === true))
+      .toEqual([false, true, false, true, false, true])
+  })
+
+  it("commits unless its function forbids transactions", async () => {
+    await using world = await KvWorld.make()
+    const { http, kv } = await world.instance("plain", { KV: true }, false)
+    expect(await codeOf(kv.transaction((tx) => tx.put("a", "")))).toBe("invalid")
+    expect((await http("POST", "/KV", JSON.stringify({ writes: [{ op: "delete", key: "a" }] }))).status).toBe(400)
+    expect(world.seen).toEqual([])
+
+    await world.kv.transaction((tx) => tx.put("a", ""))
+    expect(world.seen).toMatchObject([{ _tag: "Commit" }])
+  })
+
   it("shares any Unicode with the HTTP API", async () => {
     await using world = await KvWorld.make()
     const { http, kv } = world

@@ -73,8 +73,8 @@ export const make = async () => {
       if (operation._tag === "Put") { for (const check of waiting) check() }
     }
   })
-  const instance = async (name: string, bindings: KvNames.Bindings = { KV: true }, transactions?: true) => {
-    const pass = await access.issue({ name, options: { kv: bindings, ...transactions && { transactions } } })
+  const instance = async (name: string, bindings: KvNames.Bindings = { KV: true }, transactions = true) => {
+    const pass = await access.issue({ name, options: { kv: bindings, ...!transactions && { transactions } } })
     const url = new URL(pass.env["SHOAL_KV_URL"] ?? "")
     const http = (method: string, path: string, body: RequestInit["body"] = null, headers: object = {}) =>
       fetch(url.origin + path, {
