@@ -4,7 +4,7 @@
  * A response to a ping is a lease: the responder lets no term start without the caller until it has expired.
  * Invariants: K4 (a holder serves reads only while it has a lease, apart from those that ask for the local copy). */
 import * as Bounded from "../../os/Bounded.ts"
-import * as Layout from "./Layout.ts"
+import type * as Layout from "./Layout.ts"
 import * as Majority from "./Majority.ts"
 
 export type Response =
