@@ -3,7 +3,7 @@ import { describe, expect, it } from "@effect/vitest"
 import { Contacts, leaseMs } from "../../../src/platform/kv/Contacts.ts"
 import * as Layout from "../../../src/platform/kv/Layout.ts"
 import * as Quorum from "../../../src/platform/kv/Quorum.ts"
-import { holder, layout, survey } from "./Surveys.ts"
+import { holder, layout, survey, withEachTiebreaker } from "./Surveys.ts"
 
 const responses = ["Answered", "Gone", "Silent"] as const
 type Responses = ReadonlyArray<readonly [node: string, response: typeof responses[number]]>
@@ -17,23 +17,22 @@ const hasLease = (latest: Layout.Layout, peers: Responses): boolean => {
   const answer = { _tag: "Answered", promised: latest.term, offset: 0, isVerified: true } as const
   for (let now = 0; now <= leaseMs; now += 1000) {
     for (const [node, _tag] of peers) {
-      contacts.record({ copy: node, node }, now === 0 || _tag === "Answered" ? answer : { _tag }, { askedAt: now, now })
+      contacts.record({ copy: node, node }, now === 0 || _tag === "Answered" ? answer : { _tag }, now)
     }
   }
   return contacts.leaseEnd({ layout: latest, own: "a" }, leaseMs) > leaseMs
 }
 
-/** Whether the peers that do not answer `a` could start a term, if they all run and believe that the rest have exited. */
+/** Whether the peers that do not answer `a` could start a term, if they all run. */
 const isOutvoted = (latest: Layout.Layout, peers: Responses): boolean => {
   const hidden = peers.filter(([, response]) => response !== "Answered").map(([node]) => node)
-  const exited = Layout.holders(latest).map(({ copy }) => copy).filter((copy) => !hidden.includes(copy))
-  return Quorum.awaited(survey(latest, hidden.map((node) => holder(node, latest, { exited })))).length === 0
+  return Quorum.awaited(survey(latest, hidden.map((node) => holder(node, latest)))).length === 0
 }
 
 describe("a read lease", () => {
-  it("rules out a later term if the layout has a tiebreaker", () => {
+  it("rules out a later term", () => {
     const cases = [layout("ab"), layout("ab", "c"), layout("abc"), layout("abcd")]
-      .flatMap((each) => each.active.map(({ copy }) => ({ ...each, tiebreaker: copy })))
+      .flatMap(withEachTiebreaker)
       .flatMap((latest) =>
         combine(Layout.holders(latest).slice(1).map(({ node }) => node)).map((peers) => ({ latest, peers }))
       )
@@ -43,9 +42,51 @@ describe("a read lease", () => {
     expect(leased.filter(({ latest, peers }) => isOutvoted(latest, peers))).toEqual([])
   })
 
-  it("outlasts the exits of the other holders only without a tiebreaker", () => {
-    const peers: Responses = [["b", "Gone"], ["c", "Gone"]]
-    expect(hasLease(layout("abc"), peers)).toBe(true)
-    expect(hasLease({ ...layout("abc"), tiebreaker: "a" }, peers)).toBe(false)
+  it("does not outlast the exits of the other holders", () => {
+    expect(hasLease(layout("abc"), [["b", "Gone"], ["c", "Gone"]])).toBe(false)
+    expect(hasLease(layout("abc"), [["b", "Gone"], ["c", "Answered"]])).toBe(true)
+  })
+})
+
+describe("a revocation", () => {
+  const latest = layout("ab")
+  const revocation = { copies: ["b"], term: latest.term + 1 }
+
+  /** Whether `b` gets a lease from the response to a ping. */
+  const leases = (grantor: Contacts, now: number): boolean => {
+    const caller = new Contacts(0)
+    const promised = grantor.grant("b", latest.term, now)
+    caller.record({ copy: "a", node: "a" }, { _tag: "Answered", promised, offset: 0, isVerified: true }, now)
+    return caller.hasLease({ layout: latest, own: "b" }, now)
+  }
+
+  it("lets the last lease expire, and grants no other until it is restored", () => {
+    const contacts = new Contacts(0)
+    expect(leases(contacts, 5000)).toBe(true)
+    expect(contacts.revoke(revocation)).toBe(5000 + leaseMs)
+    expect(leases(contacts, 6000)).toBe(false)
+    expect(contacts.revoke(revocation)).toBe(5000 + leaseMs)
+
+    contacts.restore(revocation)
+    expect(leases(contacts, 7000)).toBe(true)
+    expect(contacts.revoke(revocation)).toBe(7000 + leaseMs)
+  })
+
+  it("leaves the other copies their leases", () => {
+    const contacts = new Contacts(0)
+    contacts.revoke({ ...revocation, copies: ["c"] })
+    expect(leases(contacts, 1000)).toBe(true)
+  })
+
+  it("stays in force when another one for the same copy ends", () => {
+    const contacts = new Contacts(0)
+    const other = { ...revocation }
+    for (const each of [revocation, other]) contacts.revoke(each)
+    contacts.restore(other)
+    expect(leases(contacts, 1000)).toBe(false)
+  })
+
+  it("outwaits a lease that an earlier process may have granted", () => {
+    expect(new Contacts(400).revoke(revocation)).toBe(400 + leaseMs)
   })
 })

@@ -96,7 +96,7 @@ describe("doctor", () => {
 
     kv.capacity += MiB * Number(/n2 needs (\d+) MiB/.exec(examine(cluster).text)?.[1])
     expect(cluster.settle()).toHaveLength(2)
-    expect(examine(cluster)).toMatchObject({ text: "", shortfall: 0 })
+    expect(examine(cluster)).toMatchObject({ text: expect.not.stringContaining("needs"), fails: false, shortfall: 0 })
   })
 
   it("fails while writes wait for a verification, before any write is tried", () => {
@@ -125,9 +125,11 @@ describe("doctor", () => {
     cluster.crash([3])
     cluster.put(1, "key 0", "new")
 
-    for (let term = 0; term < 530; term++) {
-      cluster.request(1, "/system/kv/tiebreaker", { enabled: term % 2 === 0 }, "PUT")
-      if (term % 4 === 0) cluster.put(1, "key 1", `${term}`)
+    for (let round = 0; round < 265; round++) {
+      cluster.stop([2])
+      if (round % 2 === 0) cluster.put(1, "key 1", `${round}`)
+      cluster.start([2])
+      cluster.settle()
     }
     expect(cluster.review(1)?.layout?.term).toBeGreaterThan(530)
     cluster.start([3])

@@ -20,9 +20,22 @@ const admin = (machine: number, path: string, body?: object, method?: "DELETE" |
 const increment = (machine: number, key: string, options?: object) =>
   cluster.call(machine, { _tag: "Increment", namespace, key, by: 1, ...options })
 
-const readConsistently = { _tag: "Get", namespace, key: "first", isConsistent: true } as const
+const readFirst = { _tag: "Get", namespace, key: "first" } as const
 
 const failure = (reason: string, text: string) => ({ _tag: "Failure", reason, message: expect.stringContaining(text) })
+
+/** Splits a pair, and recovers the side that cannot write. */
+const diverge = (): void => {
+  cluster.split([1])
+  cluster.world.runFor(20_000)
+  for (const machine of [1, 2]) admin(machine, "kv/recover", {})
+}
+
+/** Returns the tiebreaker of a pair, and the other holder. */
+const roles = () => {
+  const tiebreaker = Number(admin(1, "kv").tiebreaker.slice(1))
+  return { tiebreaker, other: 3 - tiebreaker }
+}
 
 const count = (machine: number, rows: string) =>
   cluster.machine(machine).storage.kv.database?.prepare(`SELECT count(*) AS n FROM ${rows}`).get()?.["n"]
@@ -50,27 +63,27 @@ describe("the key-value store", () => {
     expect(cluster.get(1, "key")).toBe("last words")
   })
 
-  it.each([2, 3])("serves a consistent read on one of %i holders only if its outage ends in time", (size) => {
+  it.each([2, 3])("serves a read on one of %i holders only if its outage ends in time", (size) => {
     start(size)
-    cluster.split([1])
+    const cutOff = size === 2 ? roles().other : 1
+    cluster.split([cutOff])
     cluster.world.runFor(3600)
     cluster.world.after(400, () => cluster.heal())
-    expect(cluster.call(1, readConsistently)).toMatchObject({ value: encode("1") })
+    expect(cluster.get(cutOff, "first")).toBe("1")
 
     cluster.settle()
-    cluster.split([1])
+    cluster.split([cutOff])
     cluster.world.runFor(8000)
-    expect(cluster.call(1, readConsistently)).toEqual(failure("unavailable", "the key-value store is unavailable"))
-    expect(cluster.get(1, "first")).toBe("1")
+    expect(cluster.get(cutOff, "first")).toEqual(failure("unavailable", "the key-value store is unavailable"))
+    expect(cluster.get(cutOff, "first", namespace, { allowsStale: true })).toBe("1")
   })
 
-  it("lets a consistent read wait for the tiebreaker to continue alone", () => {
+  it("lets a read wait for the tiebreaker to continue alone", () => {
     start(2)
-    admin(1, "kv/tiebreaker", { enabled: true }, "PUT")
     cluster.split([1])
     cluster.world.runFor(3100)
     const tags: Array<string> = []
-    for (const machine of [1, 2]) cluster.post(machine, readConsistently, ({ _tag }) => tags.push(_tag))
+    for (const machine of [1, 2]) cluster.post(machine, readFirst, ({ _tag }) => tags.push(_tag))
     cluster.until("answer both reads", () => tags.length === 2)
     expect(tags.sort()).toEqual(["Failure", "Found"])
   })
@@ -79,7 +92,15 @@ describe("the key-value store", () => {
     cluster = new KvCluster()
     cluster.growTo(3)
     cluster.split([1])
-    expect(cluster.put(1, "key", "")).toEqual(failure("unavailable", "most nodes are unreachable"))
+    expect(cluster.put(1, "key", "")).toEqual(failure("unavailable", "waiting for n2, n3"))
+  })
+
+  it("is created only by the half that has the first node", () => {
+    cluster = new KvCluster()
+    cluster.growTo(2)
+    cluster.split([1])
+    cluster.world.runFor(20_000)
+    expect([2, 1].map((machine) => increment(machine, "key")._tag)).toEqual(["Failure", "Written"])
   })
 
   it("lists any keys in the order of their bytes, through every node", () => {
@@ -256,8 +277,7 @@ describe("the key-value store", () => {
 
   it("does not take a logged row that a side has lost for a deletion", () => {
     start(2)
-    cluster.split([1])
-    cluster.world.runFor(20_000)
+    diverge()
     cluster.put(1, "other", "1")
     increment(2, "first")
     cluster.machine(2).storage.kv.database?.exec("DELETE FROM rows WHERE path LIKE '% first'")
@@ -376,17 +396,89 @@ describe("the key-value store", () => {
 
   it("hands the tiebreaker over when its holder stops, but waits for one that has crashed", () => {
     start(2)
-    const winner = Number(admin(1, "kv/tiebreaker", { enabled: true }, "PUT").tiebreaker.slice(1))
-    const other = 3 - winner
+    const { other, tiebreaker: winner } = roles()
     cluster.crash([winner])
     expect(increment(other, "first")).toEqual(failure("unavailable", `waiting for n${winner}`))
-    expect(cluster.get(other, "first")).toBe("1")
+    expect(cluster.get(other, "first", namespace, { allowsStale: true })).toBe("1")
 
     cluster.start([winner])
     cluster.settle()
     cluster.stop([winner])
     expect(increment(other, "first")).toMatchObject({ count: 2 })
-    expect(admin(other, "kv")).toMatchObject({ tiebreaker: `n${other}` })
+  })
+
+  it("names the tiebreaker to the doctor only while there are two holders", () => {
+    const note = () =>
+      /with two nodes, the key-value store stops if (\w+) fails/.exec(JSON.stringify(admin(1, "doctor")))
+    start(2)
+    cluster.world.runFor(2000)
+    expect(note()?.[1]).toBe(`n${roles().tiebreaker}`)
+
+    cluster.growTo(3)
+    cluster.settle()
+    cluster.world.runFor(2000)
+    expect([note(), admin(1, "kv").tiebreaker]).toEqual([null, null])
+  })
+
+  it("refuses to forget a crashed tiebreaker until the operator has accepted the loss", () => {
+    start(2)
+    const { other, tiebreaker } = roles()
+    const name = `n${tiebreaker}`
+    cluster.world.runFor(60_000)
+    increment(other, "first")
+    cluster.put(other, "clock", "", { ttlMs: 3_600_000 })
+    const clock = cluster.call(other, { _tag: "Get", namespace, key: "clock" })
+    const writtenAt = clock._tag === "Found" ? Number(clock.expiresAt) - 3_600_000 : 0
+    cluster.crash([tiebreaker])
+    cluster.world.runFor(30_000)
+
+    const waysOut = expect.stringMatching(`bring back ${name}, or .*shoal kv recover --accept-loss`)
+    expect(admin(other, "forget", { name })).toMatchObject({ reason: "in-use", message: waysOut })
+    expect(cluster.request(other, "/system/members").body).toContain(`"dead"`)
+    expect(increment(other, "first")).toMatchObject({ reason: "unavailable", message: waysOut })
+    expect(admin(other, "kv").recoverable).toEqual({ node: `n${other}`, writtenAt: expect.closeTo(writtenAt, -3) })
+
+    expect(admin(other, "kv/recover", {})).toMatchObject({ obstacle: null })
+    expect(admin(other, "forget", { name })).toMatchObject({ forgotten: true })
+    expect(increment(other, "first")).toMatchObject({ count: 3 })
+  })
+
+  it("forgets a crashed holder that it does not wait for", () => {
+    start(2)
+    const { other, tiebreaker } = roles()
+    cluster.crash([other])
+    cluster.world.runFor(30_000)
+    expect(admin(tiebreaker, "forget", { name: `n${other}` })).toMatchObject({ forgotten: true })
+    expect(admin(tiebreaker, "kv").holders).toMatchObject([{ node: `n${tiebreaker}` }])
+  })
+
+  it("refuses to forget the nodes that may have created it out of reach", () => {
+    cluster = new KvCluster()
+    cluster.growTo(3)
+    cluster.deploy(1, "shop", "hello", { options: { kv: { DATA: true } } })
+    cluster.split([3])
+    cluster.world.runFor(60_000)
+    cluster.put(1, "first", "1")
+    expect(admin(3, "forget", { name: "n1" }))
+      .toMatchObject({ reason: "in-use", message: expect.stringContaining("may have created it") })
+
+    admin(3, "kv/recover", {})
+    expect(admin(3, "forget", { name: "n1" })).toMatchObject({ forgotten: true })
+    expect(cluster.put(3, "other", "2")._tag).toBe("Written")
+
+    cluster.stop([3])
+    cluster.heal()
+    cluster.start([3])
+    cluster.settle()
+    expect(Object.fromEntries(cluster.contents(3))).toEqual({ first: "1", other: "2" })
+  })
+
+  it("lets a minority forget a node if no function has a binding", () => {
+    cluster = new KvCluster()
+    cluster.growTo(3)
+    cluster.crash([1, 2])
+    cluster.world.runFor(60_000)
+    expect(admin(3, "forget", { name: "n1" })).toMatchObject({ forgotten: true })
   })
 
   it("keeps a lone holder that needs five seconds for each sync", () => {
@@ -471,21 +563,21 @@ describe("the key-value store", () => {
     expect(cluster.get(1, "first")).toBe("1")
   })
 
-  it("continues alone after a power failure once the others are forgotten", () => {
+  it("continues alone after a power failure only once it is recovered", () => {
     start(3)
     cluster.powerOff([1, 2, 3])
     cluster.start([2])
     cluster.world.runFor(30_000)
     expect(cluster.get(2, "first")).toEqual(failure("unavailable", "waiting for n1, n3"))
-    for (const name of ["n1", "n3"]) expect(admin(2, "forget", { name })).toMatchObject({ forgotten: true })
+    expect(admin(2, "forget", { name: "n1" })).toMatchObject({ reason: "in-use" })
+    admin(2, "kv/recover", {})
     expect(increment(2, "first")).toMatchObject({ count: 2 })
   })
 
   it("keeps the later write of two sides, and exports the other", () => {
     start(2)
     for (const key of ["deleted", "revived"]) cluster.put(1, key, "0")
-    cluster.split([1])
-    cluster.world.runFor(20_000)
+    diverge()
     for (const machine of [1, 2]) increment(machine, "first")
     cluster.put(1, "deleted", "", { value: Uint8Array.of(255), metadata: "[1]" })
     for (const key of ["deleted", "revived"]) cluster.call(2, { _tag: "Delete", namespace, key })

@@ -23,10 +23,10 @@ describe("a spare node", () => {
   })
 
   it("does not wait if the store is small, one copy is left, or its predecessor will not return", () => {
-    const alone = holder("a", three, { ...large, exited: ["b", "c"] })
+    const alone = holder("a", layout("ab", "c"), large)
     expect([
       outcome(survey(three, [...pair(sized(20)), spare("d")])),
-      outcome(survey(three, [alone, spare("d")])),
+      outcome(survey(layout("ab", "c"), [alone, spare("d")])),
       outcome(survey(three, [...pair(), spare("d")], { forgotten: new Set("c") })),
       outcome(survey(three, [...pair(), holder("c", three, { ...large, room: 0 }), spare("d")]))
     ]).toEqual(["abd after 0", "ad after 0", "abd after 0", "abd after 0"])

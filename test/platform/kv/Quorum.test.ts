@@ -3,13 +3,12 @@ import { describe, expect, it } from "@effect/vitest"
 import * as Layout from "../../../src/platform/kv/Layout.ts"
 import * as Planner from "../../../src/platform/kv/Planner.ts"
 import type * as Quorum from "../../../src/platform/kv/Quorum.ts"
-import { holder, layout, spare, survey } from "./Surveys.ts"
+import { holder, layout, spare, survey, withEachTiebreaker } from "./Surveys.ts"
 
 const layouts = [layout("a"), layout("ab"), layout("a", "b"), layout("abc"), layout("ab", "c"), layout("a", "bc")]
 
 const sides = ["left", "right", "down"] as const
-/** `exited` is a restart that the other holders noticed. */
-const fates = ["running", "restarted", "exited", "lost", "forgotten"] as const
+const fates = ["running", "restarted", "lost", "forgotten"] as const
 
 interface Holder {
   readonly name: string
@@ -22,15 +21,19 @@ const divide = ([name, ...rest]: ReadonlyArray<string>): Array<Array<Holder>> =>
     ? [[]]
     : divide(rest).flatMap((others) => sides.flatMap((side) => fates.map((fate) => [{ name, side, fate }, ...others])))
 
+/** Forgetting a node differs from deleting its copy, so they must not share a name. */
+const rename = <A extends Layout.Seat>(seat: A): A => ({ ...seat, node: `node ${seat.node}` })
+
 const surveyOf = (latest: Layout.Layout, holders: ReadonlyArray<Holder>, own: Holder["side"]): Quorum.Survey => {
   const named = (wanted: Holder["fate"]) => holders.filter(({ fate }) => fate === wanted).map(({ name }) => name)
   const peers = holders.filter(({ side }) => side === own).map(({ fate, name }) => {
     if (fate === "lost") return spare(name)
     const isOpenSinceTerm = fate === "running" || fate === "forgotten"
     const lastTerm = Layout.includes(latest.active, name) ? latest : layout("abc", "", latest.term - 1)
-    return holder(name, lastTerm, { state: { isOpenSinceTerm }, exited: isOpenSinceTerm ? named("exited") : [] })
+    return holder(name, lastTerm, { state: { isOpenSinceTerm } })
   })
-  return survey(latest, peers, { forgotten: new Set(named("forgotten")) })
+  const renamed = { ...latest, active: latest.active.map(rename), absent: latest.absent.map(rename) }
+  return survey(renamed, peers.map(rename), { forgotten: new Set(named("forgotten").map((name) => `node ${name}`)) })
 }
 
 const proceeds = (survey: Quorum.Survey): boolean => Planner.plan(survey, "y")._tag !== "Wait"
@@ -41,39 +44,38 @@ const casesOf = (latest: Layout.Layout) =>
     holders,
     left: proceeds(surveyOf(latest, holders, "left")),
     right: proceeds(surveyOf(latest, holders, "right")),
-    has: (...wanted: Array<Holder["fate"]>) => holders.some(({ fate }) => wanted.includes(fate)),
     onLeft: holders.filter(({ side }) => side === "left")
   }))
 
-const cases = layouts.flatMap(casesOf)
+const cases = layouts.flatMap(withEachTiebreaker).flatMap(casesOf)
 
 describe("two sides", () => {
-  const splits = cases.filter(({ left, right }) => left && right)
-
-  it("both proceed only after a tie, an observed exit or a forgotten copy", () => {
-    expect(splits.filter(({ has, holders }) => holders.length !== 2 && !has("exited", "forgotten"))).toEqual([])
+  it("never both proceed, even if the operator has forgotten a node", () => {
+    expect(cases.filter(({ left, right }) => left && right)).toEqual([])
   })
 
-  it("can both proceed in each of those cases", () => {
-    const found = splits.map(({ holders }) => holders.map(({ fate }) => fate).join(" "))
-    expect(found).toEqual(
-      expect.arrayContaining(["running running", "running exited exited", "running forgotten forgotten"])
+  it("leave one that proceeds, as long as the active holders run", () => {
+    const running = cases.filter(({ holders, latest }) =>
+      holders.every(({ fate, name, side }) =>
+        !Layout.includes(latest.active, name) || fate === "running" && side !== "down"
+      )
     )
+    expect(new Set(running.map(({ left, right }) => left !== right))).toEqual(new Set([true]))
   })
 })
 
 describe("one side", () => {
-  it("proceeds with a running majority that has an active copy", () => {
-    const majorities = cases.filter(({ holders, latest, onLeft }) => {
-      const running = onLeft.filter(({ fate }) => fate === "running")
-      return 2 * running.length > holders.length && running.some(({ name }) => Layout.includes(latest.active, name))
+  it("proceeds with a running majority of the active holders", () => {
+    const majorities = cases.filter(({ latest, onLeft }) => {
+      const running = onLeft.filter(({ fate, name }) => fate === "running" && Layout.includes(latest.active, name))
+      return 2 * running.length > latest.active.length
     })
     expect(new Set(majorities.map(({ left }) => left))).toEqual(new Set([true]))
   })
 
-  it("never proceeds without an active copy, unless the operator has given them up", () => {
-    const outdated = cases.filter(({ has, latest, onLeft }) =>
-      !has("forgotten") && !onLeft.some(({ fate, name }) => fate !== "lost" && Layout.includes(latest.active, name))
+  it("never proceeds without an active copy", () => {
+    const outdated = cases.filter(({ latest, onLeft }) =>
+      !onLeft.some(({ fate, name }) => fate !== "lost" && Layout.includes(latest.active, name))
     )
     expect(new Set(outdated.map(({ left }) => left))).toEqual(new Set([false]))
   })
@@ -84,23 +86,6 @@ describe("one side", () => {
     const peers = [holder("a", latest), holder("b", latest, fenced)]
     expect(proceeds(survey(latest, peers))).toBe(false)
     expect(proceeds(survey(latest, [...peers, holder("d", layout("d", "", 4), fenced)]))).toBe(true)
-  })
-})
-
-describe("with a tiebreaker", () => {
-  const exact = layouts.flatMap((each) => each.active.flatMap(({ copy }) => casesOf({ ...each, tiebreaker: copy })))
-
-  it("two sides never both proceed, unless the operator has forgotten a copy", () => {
-    expect(exact.filter(({ has, left, right }) => left && right && !has("forgotten"))).toEqual([])
-  })
-
-  it("one side proceeds as long as the active holders run", () => {
-    const running = exact.filter(({ holders, latest }) =>
-      holders.every(({ fate, name, side }) =>
-        !Layout.includes(latest.active, name) || fate === "running" && side !== "down"
-      )
-    )
-    expect(new Set(running.map(({ left, right }) => left !== right))).toEqual(new Set([true]))
   })
 })
 

@@ -11,8 +11,15 @@ export const layout = (active: string, absent = "", term = 5): Layout.Layout => 
   bases: [`${term - 1}-x`],
   active: seats(active),
   absent: seats(absent),
-  diverged: []
+  diverged: [],
+  tiebreaker: active.slice(0, 1)
 })
+
+/** Also includes a layout that names none, as an earlier release may have stored it. */
+export const withEachTiebreaker = ({ tiebreaker: _, ...rest }: Layout.Layout): ReadonlyArray<Layout.Layout> => [
+  rest,
+  ...rest.active.map(({ copy }) => ({ ...rest, tiebreaker: copy }))
+]
 
 /** A node without a copy. */
 export const spare = (name: string, report?: Partial<Quorum.Peer>): Quorum.Peer => ({

@@ -42,7 +42,7 @@ describe("a disk that has timed out", () => {
   })
 
   it("returns if the store needs its vote, or the other disks are no better", () => {
-    expect(outcome(survey(without, [holder("a", without), sick]))).toBe("ac")
+    expect(outcome(survey(three, [holder("a", three), holder("c", three, resting)]))).toBe("ac")
     expect(outcome(survey(without, [holder("a", without, resting), holder("b", without, resting), sick]))).toBe("abc")
   })
 

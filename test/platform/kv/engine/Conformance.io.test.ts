@@ -111,7 +111,7 @@ describe.each(["embedded", "postgres"])("the %s engine", (name) => {
 
   it("reads consistently", async () => {
     const { put } = node.in("confirmed")
-    const target = { namespace: "confirmed", isConsistent: true }
+    const target = { namespace: "confirmed" }
     for (const value of ["small", random(70_000)]) {
       const written = await put("key", value)
       expect(await node.run(node.kv.run({ _tag: "Get", key: "key", ...target })))
