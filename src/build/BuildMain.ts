@@ -78,6 +78,8 @@ const bundle = async (entries: ReadonlyArray<string>, input: InputOptions, outpu
     ...input,
     cwd: root,
     platform: "node",
+    // The bundler would leave the import in place, and the package would then fail only when it runs.
+    onLog: (level, log, handle) => handle(log.code === "UNRESOLVED_IMPORT" ? "error" : level, log),
     input: Object.fromEntries(entries.map((entry) => [Published.outputName(entry), Path.join(root, entry)])),
     output: { dir: dist, format: "esm", entryFileNames: "[name].js", minify, ...output }
   })

@@ -3,7 +3,7 @@ import { execFileSync } from "node:child_process"
 import * as Scripts from "../../src/contract/Scripts.ts"
 
 const filesOf = (files: Record<string, unknown>): Scripts.Files => ({
-  read: (path) => path in files ? `\ufeff${JSON.stringify(files[path])}` : undefined,
+  read: (path) => path in files ? JSON.stringify(files[path]) : undefined,
   list: (directory) =>
     Object.keys(files).filter((path) => path.startsWith(`${directory}/`))
       .map((path) => path.slice(directory.length + 1).replace(/\/.*/, ""))

@@ -18,7 +18,7 @@ const facts: Facts = {
   self: "n1",
   master: "n1",
   hasJoined: true,
-  members: ["n1", "n2", "n3"].map((id) => ({ id, status: "alive", release: "0.5.0" })),
+  members: ["n1", "n2", "n3"].map((id) => ({ id, status: "alive", release: "0.12.0" })),
   peers: [peer("n2", 2), peer("n3", 92_400)],
   replication: { target: 3, underReplicated: 0, unavailable: 0, examples: [], unverified: [], problems: [] },
   long: 1144,
