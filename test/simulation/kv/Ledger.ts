@@ -4,8 +4,7 @@
  * marker, and a single write is repeated with its idempotency key once the faults have ended. */
 import type * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 import type { Outcome } from "../../../src/platform/kv/Client.ts"
-import * as Layout from "../../../src/platform/kv/Layout.ts"
-import { decode, encode, type KvCluster, namespace, selectState } from "./KvCluster.ts"
+import { decode, encode, type KvCluster, namespace } from "./KvCluster.ts"
 import * as SerialOrder from "./SerialOrder.ts"
 import type { Call, Change, Reading, Result } from "./SerialOrder.ts"
 

@@ -70,7 +70,7 @@ export const all: ReadonlyArray<Mutant> = [
     "hasQuorum && isInformed",
     "isInformed"
   ]),
-  mutant("restarted-holders-trusted", "stale-return", 3, "fresh", [
+  mutant("restarted-holders-trusted", "rolled-back-tiebreaker", 2, "rollback", [
     "Quorum",
     "hasQuorum && isInformed",
     "hasQuorum"
@@ -93,13 +93,12 @@ export const all: ReadonlyArray<Mutant> = [
   ]),
   mutant("fenced-before-expiry", "crash", 3, "read-pause", [
     "Holder",
-    "return Effect.suspend(() => Effect.sleep(Math.max(0, contacts.revoke(revocation) - store.now()))).pipe(",
-    "return Effect.map(local.disk.prepare(payload), local.update).pipe(Effect.tap(() => Effect.sleep(Math.max(0, contacts.revoke(revocation) - store.now()))),"
+    "Effect.suspend(() => Effect.sleep(Math.max(0, contacts.revoke(revocation) - store.now())))",
+    "Effect.map(local.disk.prepare(payload), local.update)"
   ], [
     "Holder",
-    "    Effect.andThen(() => Effect.map(local.disk.prepare(payload), local.update)),\
-    ",
-    ""
+    "Effect.andThen(() => Effect.map(local.disk.prepare(payload), local.update))",
+    "Effect.tap(() => Effect.sleep(Math.max(0, contacts.revoke(revocation) - store.now())))"
   ]),
   mutant("last-batch-not-shared", "crash", 3, "converges", unchecked, ["TermChange", "current.every(isEqual)", "true"]),
   mutant("no-fencing", "deposed-primary", 3, "atomic", unchecked, [
@@ -212,8 +211,8 @@ export const all: ReadonlyArray<Mutant> = [
     "contacts.revoke(revocation) -",
     "0 -"
   ]),
-  mutant("lease-unchecked", "freeze", 3, "fresh", ["database/Copy", "at >= lease.until", "false"]),
-  mutant("lease-overstated", "freeze", 3, "fresh", [
+  mutant("lease-unchecked", "freeze", 3, "strict", ["database/Copy", "at >= lease.until", "false"]),
+  mutant("lease-overstated", "freeze", 3, "strict", [
     "HolderPings",
     "layout.id, until,",
     "layout.id, until: until + 60_000,"

@@ -342,6 +342,22 @@ export const steps = {
       cluster.world.runFor(2500)
     }
   },
+  /** A pair loses power, and one holder returns first, with an older file. */
+  "rolled-back-tiebreaker": {
+    minSize: 2,
+    run: ({ cluster, holders }) => {
+      if (cluster.running.length > 2) return
+      const [first = 0, second = 0] = cluster.shuffle(holders)
+      const rollBack = cluster.machine(first).storage.kv.snapshot()
+      cluster.world.runFor(3000)
+      cluster.powerOff(holders)
+      rollBack()
+      cluster.start([first])
+      cluster.world.runFor(15_000)
+      expect(write(cluster, first)._tag === "Failure", "[rollback] a restarted half of a pair wrote alone")
+      cluster.start([second])
+    }
+  },
   /** The primary's file loses rows, and would then be the source of a new copy. */
   "lost-rows": {
     minSize: 3,
