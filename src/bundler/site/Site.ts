@@ -187,7 +187,7 @@ export const checkRules = ({ isRouted, output, own, paths }: Content, { director
         `${listPaths([...hidden].map((path) => Path.join(output, path)))}. To make them public, remove the rule`
     )
   }
-  return { texts, hidden, notices, hasRules: settings.redirects.rules.length + settings.headers.rules.length > 0 }
+  return { texts, hidden, notices }
 }
 
 /** Packs the files of the directory `output`. Also returns warnings, as complete sentences. */
@@ -217,7 +217,7 @@ export const pack = (
   const own = { redirects: read(redirectsFile), headers: read(headersFile) }
   const pages = inputs.filter(({ path }) => path !== "_redirects" && path !== "_headers")
   const content = { output, own, paths: pages.map(({ path }) => path), isRouted: () => false }
-  const { hasRules, hidden, texts, ...checked } = checkRules(content, declared)
+  const { hidden, texts, ...checked } = checkRules(content, declared)
   notices.push(...checked.notices)
   const published = pages.filter(({ path }) => !hidden.has(path))
   const assets = AssetPack.pack({

@@ -51,6 +51,8 @@ const homeOf = (
   pageToken: DashboardAccess.make()
 })
 
+const encodeCounted = (installed: Invocation["program"]): string => JSON.stringify({ ...installed, counted: true })
+
 /** Replaces this process with `entry`. Returns only on failure, with the reason. */
 export const exec = async (
   config: NodeConfig,
@@ -100,7 +102,7 @@ export const resume = Effect.fnUntraced(function*<C extends NodeConfig>(
   const served = mustCount ? yield* CrashLoop.countStart(root, last) : last
   const { entry, version } = ActiveRelease.newest(installed, served)
   if (version !== started.program.version && (resumedBy === undefined || served !== last)) {
-    const env = { ...started.env, [variable]: JSON.stringify({ ...installed, counted: true }) }
+    const env = { ...started.env, [variable]: encodeCounted(installed) }
     const problem = yield* Effect.promise(() => exec(config, { ...started, entry, env }))
     yield* Effect.annotateLogs(
       Effect.logWarning("cannot start the last active release; falling back to the installed release"),

@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import type { Grant } from "../../contract/protocol/Grant.ts"
-import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import type { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { badRequest } from "../api/AdminError.ts"
 import type { Handlers } from "../api/AdminRouter.ts"

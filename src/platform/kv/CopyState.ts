@@ -90,6 +90,10 @@ export const continuesAt = (history: History, { sequence, writer }: Version.Dot)
 export const continues = (history: History, term: string): boolean =>
   marksOf(history).some((mark) => mark.split(":", 1)[0] === term)
 
+/** Whether a write was never acknowledged: a history has all that its term acknowledged, and lacks it. */
+export const hasDropped = (history: History, write: Version.Dot): boolean =>
+  !Version.covers(history.version, write) && marksOf(history).includes(write.writer)
+
 /** Sorts complete copies first, and then the most recent. */
 export const compare = (a: CopyState, b: CopyState): number =>
   Number(isComplete(b)) - Number(isComplete(a)) || (b.layout?.term ?? 0) - (a.layout?.term ?? 0) ||

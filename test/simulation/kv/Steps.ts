@@ -79,7 +79,7 @@ export const useFirstWhileSplit = (cluster: KvCluster): void => {
   const counts = [...all, ...all].map(increment).flatMap((result) => result._tag === "Written" ? [result.count] : [])
   expect(new Set(counts).size === counts.length, `[founding] both sides created a store, and counted ${counts}`)
   cluster.heal()
-  cluster.until("use the store [available]", () => write(cluster, cluster.pick(all))._tag === "Written")
+  cluster.until("use the store [available]", () => all.every((machine) => write(cluster, machine)._tag === "Written"))
   cluster.settle()
 }
 

@@ -1,5 +1,5 @@
 /** Judges a version's record: whether its calls fail, hang or have become slow. PURE. */
-import * as Manifest from "../../../contract/Manifest.ts"
+import type * as Manifest from "../../../contract/Manifest.ts"
 import * as CallSample from "../../../contract/protocol/CallSample.ts"
 import * as Causes from "../../../contract/protocol/Causes.ts"
 import * as Versions from "../../stored/Versions.ts"

@@ -117,6 +117,9 @@ export const merge = (
   for (const path of [...theirRows.keys(), ...changes.removed]) {
     const ours = table.get(path)
     const theirs = theirRows.get(path)
+    // A copy whose fill never finished can still have an interrupted batch, and a part of that could tear a commit.
+    if (theirs !== undefined && CopyState.hasDropped(own, theirs)) continue
+
     const { change, isConflict } = resolve(toEntry(path, ours, now), toEntry(path, theirs, now))
     // Whatever the clocks say, a write from a term that this copy has left behind is the earlier one.
     const isOvertaken = isConflict && theirs !== undefined && CopyState.continues(own, theirs.writer)
