@@ -10,11 +10,10 @@ const timeToLive = Duration.infinity
 const platform = TestFunctions.layer({ app: { handler: () => new Response(), kv: ["DATA"] } })
 
 describe("an argument that is not understood", () => {
-  type Attempt = Effect.Effect<unknown, Error, Effect.Services<KvNamespace.Operation<unknown>>>
   const wrong = (options: unknown): never => options as never
   const get: (key: string, options: object) => KvNamespace.Operation<unknown> = Counts.get
 
-  it.effect.each<[string, Attempt]>([
+  it.effect.each<[string, KvNamespace.Operation<unknown>]>([
     ["use { timeToLive: duration }", Counts.set("a", 2, wrong({ expirationTtl: 60 }))],
     ["use { ifVersion: null }", Counts.set("a", 2, wrong({ NX: true }))],
     ["one object", Counts.set("a", 2, wrong("1 hour"))],
@@ -31,7 +30,10 @@ describe("an argument that is not understood", () => {
     Effect.gen(function*() {
       yield* Counts.set("a", 1)
       const before = yield* Counts.getEntry("a")
-      expect(yield* Effect.flip(operation)).toMatchObject({ code: "invalid", message: expect.stringContaining(advice) })
+      expect(yield* Effect.flip(Effect.asVoid(operation))).toMatchObject({
+        code: "invalid",
+        message: expect.stringContaining(advice)
+      })
       expect(yield* Counts.getEntry("a")).toEqual(before)
     }).pipe(Effect.provide(platform)))
 
@@ -57,7 +59,7 @@ describe("an argument that is not understood", () => {
 })
 
 describe("an infinite timeToLive", () => {
-  it.effect.each<[string, Attempt]>([
+  it.effect.each<[string, KvNamespace.Operation<unknown>]>([
     ["set", Counts.set("a", 1, { timeToLive })],
     ["update", Counts.update("a", () => 1, { timeToLive })],
     ["touch", Counts.touch("a", timeToLive)],
