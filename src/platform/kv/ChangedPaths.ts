@@ -26,9 +26,6 @@ export const find = Effect.fnUntraced(function*(
   { parts: { local, store } }: Primary,
   node: string
 ): Effect.fn.Return<ReadonlyArray<string> | undefined, KvError> {
-  const { hasChangeLog = false } = yield* store.call(node, (peer) => peer.KvPing({ copy: "" }))
-  if (!hasChangeLog) return undefined
-
   const fork = yield* local.disk.findFork(yield* store.call(node, (peer) => peer.KvLandmarks({})))
   if (fork === undefined) return undefined
 

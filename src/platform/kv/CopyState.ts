@@ -90,7 +90,7 @@ export const continuesAt = (history: History, { sequence, writer }: Version.Dot)
 export const continues = (history: History, term: string): boolean =>
   marksOf(history).some((mark) => mark.split(":", 1)[0] === term)
 
-/** Whether a write was never acknowledged: a history has all that its term acknowledged, and lacks it. */
+/** Whether a history went on without a write, although it has all that the write's term acknowledged. */
 export const hasDropped = (history: History, write: Version.Dot): boolean =>
   !Version.covers(history.version, write) && marksOf(history).includes(write.writer)
 

@@ -80,6 +80,7 @@ export class KvRpc extends RpcGroup.make(
       wallTime: Schema.Finite,
       /** How long its disk has been working on one command. */
       stalledMs: Schema.optional(Schema.Finite),
+      /** Always true. Without it, a primary on 0.11.0 compares every key. */
       hasChangeLog: Schema.optional(Schema.Boolean),
       /** Whether its copy is active, complete and verified. */
       isVerified: Schema.optional(Schema.Boolean)
@@ -135,7 +136,6 @@ export class KvRpc extends RpcGroup.make(
   Rpc.make("KvState", { payload: {}, success: CopyState, error }),
   /** Checks that the file still has all its rows. */
   Rpc.make("KvVerify", { payload: {}, success: CopyState, error }),
-  // The primary calls these only if a ping has shown `hasChangeLog`.
   Rpc.make("KvLandmarks", { payload: {}, success: Schema.Array(S.Landmark), error }),
   Rpc.make("KvReadLog", { payload: S.LogSpan, success: S.LogPage, error }),
   /** Returns the rows at the first of these paths, as many as fit in a message. A path without a row is `removed`. */

@@ -108,7 +108,7 @@ export const all: ReadonlyArray<Mutant> = [
   ]),
   mutant("no-handover", "replacement", 1, "handover", ["Kv", "departure = kind", "return Effect.void"]),
   // Large, busy and slow stores
-  mutant("log-unused", "short-absence", 3, "recovery", ["ChangedPaths", "if (!hasChangeLog)", "if (true)"]),
+  mutant("log-unused", "short-absence", 3, "recovery", ["ChangedPaths", "if (fork === undefined)", "if (true)"]),
   mutant("own-log-only", "short-divergence", 2, "recovery", [
     "ChangedPaths",
     "paths, fork.theirs",

@@ -118,7 +118,8 @@ export const merge = (
     const ours = table.get(path)
     const theirs = theirRows.get(path)
     // A copy whose fill never finished can still have an interrupted batch, and a part of that could tear a commit.
-    if (theirs !== undefined && CopyState.hasDropped(own, theirs)) continue
+    // If the other history has the row, a side that went on after a recovery may have acknowledged it.
+    if (theirs !== undefined && CopyState.hasDropped(own, theirs) && !Version.covers(other.version, theirs)) continue
 
     const { change, isConflict } = resolve(toEntry(path, ours, now), toEntry(path, theirs, now))
     // Whatever the clocks say, a write from a term that this copy has left behind is the earlier one.
