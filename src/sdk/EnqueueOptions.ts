@@ -75,7 +75,7 @@ const known: KnownOptions.KnownOptions<EnqueueOptions & { requeueDead: unknown }
     expected: `a name of ${TypedJobs.nameRule}`
   },
   path: optionalText,
-  headers: unchecked,
+  headers: { accepts: (value) => typeof value === "object", expected: "an object of names and values" },
   delayMs: unchecked,
   ...shared,
   // Deployed bundles pass it.

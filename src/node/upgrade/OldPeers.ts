@@ -59,7 +59,7 @@ export const refusal: Effect.Effect<Effect.Effect<never, OldCluster>, never, Mem
 const toProblem = ({ id, meta }: OldNode): Problems.Problem => ({
   check: "versions",
   subject: id,
-  message: `${id} runs Shoal ${meta.release}, which is older than ${Floor.release}, so it gets no calls or data`,
+  message: `${id} runs Shoal ${meta.release}, which is older than ${Floor.release}, so it gets no role or calls`,
   remedy: `Stop ${id}, install the release that the other nodes run, and start it again.`
 })
 

@@ -7,4 +7,4 @@ export const toResume = (nodes: string): string =>
 /** The price of having only two holders. */
 export const ofPair = (tiebreaker?: string): string =>
   `with two nodes, the key-value store stops if ${tiebreaker ?? "its tiebreaker, which `shoal kv status` names,"} ` +
-  "fails; add a third node for failover"
+  "fails; failover needs a third running node"

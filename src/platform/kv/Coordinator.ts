@@ -158,7 +158,7 @@ const decide = Effect.fnUntraced(function*(store: StoreView.StoreView, memory: M
     const electors = mayPlan ? [] : Founding.electors(store.view).filter((node) => !hasResponded(node))
     const { plan, survey } = mayPlan
       ? Triage.decide(all, nonce)
-      : { survey: all, plan: Planner.awaitElectors(electors) }
+      : { survey: all, plan: Planner.wait(Founding.describeWait(electors)) }
 
     const holders = [
       ...new Set([...holdersToAsk(store, survey, memory), ...electors.filter((node) => all.running.has(node))])

@@ -34,15 +34,7 @@ export type Plan =
 const restartMs = 4000
 const maxFillDelayMs = 30_000
 
-const wait = (obstacle: string): Plan => ({ _tag: "Wait", obstacle, wantsMore: true, awaited: [] })
-
-/** The plan of a master that knows of no store, and reaches too few nodes to create one. */
-export const awaitElectors = (missing: ReadonlyArray<string>): Plan => {
-  const names = missing.join(", ")
-  return wait(
-    `it is waiting for ${names}, which may have created it behind a network failure; ${Advice.toResume(names)}`
-  )
-}
+export const wait = (obstacle: string): Plan => ({ _tag: "Wait", obstacle, wantsMore: true, awaited: [] })
 
 const toSeat = ({ copy, node }: Layout.Seat): Layout.Seat => ({ copy, node })
 

@@ -135,7 +135,7 @@ const duration: KnownOptions.Rule = {
 }
 const declaration: KnownOptions.KnownOptions<Options> = {
   prefix: { accepts: (value) => typeof value === "string", expected: "a string" },
-  consistent: unchecked
+  consistent: flag
 }
 const lifetime: KnownOptions.KnownOptions<Lifetime> = { timeToLive: duration, keepTtl: flag }
 const conditions: KnownOptions.KnownOptions<Conditions> = { ifVersion: unchecked, idempotencyKey: unchecked }

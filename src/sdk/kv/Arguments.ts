@@ -20,7 +20,7 @@ const { flag, text, unchecked } = KnownOptions
 
 export const lifetime: Known<Namespace.Lifetime> = { expirationTtl: unchecked, expiration: unchecked }
 export const update: Known<Namespace.UpdateOptions> = { ...lifetime, keepTtl: flag }
-export const read: Known<Namespace.Format<never>> = { type: unchecked, cacheTtl: unchecked, consistent: unchecked }
+export const read: Known<Namespace.Format<never>> = { type: unchecked, cacheTtl: unchecked, consistent: flag }
 
 const conditions: Known<Namespace.DeleteOptions> = { ifVersion: unchecked, idempotencyKey: unchecked }
 const put: Known<Namespace.PutOptions & { ttl: unknown }> = {
@@ -40,7 +40,7 @@ const list: Known<Namespace.ListOptions> = {
   prefix: unchecked,
   limit: unchecked,
   cursor: unchecked,
-  consistent: unchecked,
+  consistent: flag,
   after: text,
   reverse: flag,
   values: { accepts: (value) => value === "text" || value === "json", expected: `"text" or "json"` }

@@ -459,6 +459,7 @@ describe("the key-value store", () => {
     cluster.split([3])
     cluster.world.runFor(60_000)
     cluster.put(1, "first", "1")
+    expect(admin(3, "kv").obstacle).toContain("waiting for n1, n2")
     expect(admin(3, "forget", { name: "n1" }))
       .toMatchObject({ reason: "in-use", message: expect.stringContaining("may have created it") })
 

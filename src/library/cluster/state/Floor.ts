@@ -18,7 +18,7 @@ export const explain = (node: string, version: string): string =>
   `${node} runs Shoal ${version}, and a running cluster can be upgraded only from ${release}: ${steps}`
 
 /** Reads metadata for a node that started at `since`. An old node that started later counts as a member without a
- * role, so it gets no calls or data. The earlier ones come from the saved member list, and stand for peers that have
+ * role, so it gets no role or calls. The earlier ones come from the saved member list, and stand for peers that have
  * yet to start this release, so they count as any other node that is down. */
 export const readMeta = (since: number) => (bytes: Uint8Array, startedAt: number): NodeMeta.NodeMeta | undefined => {
   const meta = NodeMeta.decode(bytes)

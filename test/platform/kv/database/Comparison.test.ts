@@ -1,8 +1,9 @@
 import { expect, it } from "@effect/vitest"
+import { DatabaseSync } from "node:sqlite"
 import * as CopyState from "../../../../src/platform/kv/CopyState.ts"
 import * as Comparison from "../../../../src/platform/kv/database/Comparison.ts"
 import * as Rows from "../../../../src/platform/kv/database/Rows.ts"
-import type { Table } from "../../../../src/platform/kv/database/Table.ts"
+import { Table } from "../../../../src/platform/kv/database/Table.ts"
 import * as Paths from "../../../../src/platform/kv/Paths.ts"
 
 const stateIn = (id: string, sequence: number, history: CopyState.History): CopyState.CopyState => ({
@@ -19,7 +20,7 @@ const stateIn = (id: string, sequence: number, history: CopyState.History): Copy
 const mergeLateRow = (hasAllOfTerm: boolean, other = CopyState.noHistory) => {
   const history = CopyState.historyOf(stateIn("1-x", 10, CopyState.noHistory), hasAllOfTerm)
   const row = Rows.make(Paths.of("shop", "order"), { writer: "1-x", sequence: 11 }, { value: Uint8Array.of(1) })
-  const empty = { get: () => undefined } as unknown as Table
+  const empty = new Table(new DatabaseSync(":memory:"))
   const sides = { term: "2-y", now: 0, other }
   return Comparison.merge(empty, stateIn("2-y", 20, history), { rows: [row], removed: [] }, sides).batch.rows
 }
