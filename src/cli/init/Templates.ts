@@ -110,7 +110,7 @@ export const all: Readonly<Record<Name, Template>> = {
       "fns/visits/index.ts": ProjectTemplate.code,
       "fns/visits/function.json": `{ "kv": ["STATS"] }\n`,
       [`fns/visits/${EnvTypes.fileName}`]: EnvTypes.format([
-        new Map([["SHOAL_SERVER", "string"], ["STATS", "Kv.Binding"]])
+        new Map([["SHOAL_SERVER", "string"], ["STATS", "Kv.Transactional"]])
       ]),
       "test/visits.test.ts": ProjectTemplate.test,
       ...packageFiles("node --test")
