@@ -96,7 +96,7 @@ describe("doctor", () => {
 
     kv.capacity += MiB * Number(/n2 needs (\d+) MiB/.exec(examine(cluster).text)?.[1])
     expect(cluster.settle()).toHaveLength(2)
-    expect(examine(cluster)).toMatchObject({ text: expect.not.stringContaining("needs"), fails: false, shortfall: 0 })
+    expect(examine(cluster)).toMatchObject({ text: expect.not.stringContaining("MiB"), fails: false, shortfall: 0 })
   })
 
   it("fails while writes wait for a verification, before any write is tried", () => {
