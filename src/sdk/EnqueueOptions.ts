@@ -13,7 +13,7 @@ export interface Checked {
 }
 
 export const invalid = (problem: string, action = "enqueue"): never => {
-  throw Object.assign(new TypeError(`cannot ${action} a job: ${problem}`), { reason: "bad-request", retryable: false })
+  throw Object.assign(new TypeError(`cannot ${action} a job: ${problem}`), { reason: "invalid", retryable: false })
 }
 
 /** The spellings of Effect's `Duration`, which an executor does not load, and of the CLI. */
@@ -111,7 +111,7 @@ const toHeader = (key: string): string => {
   return `sha256:${process.getBuiltinModule("node:crypto").hash("sha256", JSON.stringify(key))}`
 }
 
-/** Takes the arguments after the body. Throws an error whose `reason` is `bad-request`. */
+/** Takes the arguments after the body. Throws an error whose `reason` is `invalid`. */
 export const check = (options: EnqueueOptions, ...more: ReadonlyArray<unknown>): Checked => {
   const problem = KnownOptions.findProblem("enqueue()", known, [options, ...more])
   if (problem !== undefined) invalid(problem)

@@ -128,14 +128,14 @@ it.each<[unknown, string]>([
 ])("sends nothing if its options are %j", async (options, advice) => {
   const fetch = () => expect.unreachable()
   await expect(Enqueue.make({ server: () => "http://node.invalid", fetch })("mail", "", options as never))
-    .rejects.toMatchObject({ reason: "bad-request", retryable: false, message: expect.stringContaining(advice) })
+    .rejects.toMatchObject({ reason: "invalid", retryable: false, message: expect.stringContaining(advice) })
 })
 
 it.each([
   { idempotencyKey: "" },
   { idempotencyKey: { id: 1 } },
   { idempotencyKey: Number.NaN }
-])("rejects %j", (options) => expect(send(options)).rejects.toMatchObject({ reason: "bad-request", retryable: false }))
+])("rejects %j", (options) => expect(send(options)).rejects.toMatchObject({ reason: "invalid", retryable: false }))
 
 it("takes the options that a bundle of 0.11.0 passes for a typed job", async () => {
   const options = { requeueDead: true, path: "/.shoal/jobs/paid", headers: {}, delayMs: 0, idempotencyKey: "k" }

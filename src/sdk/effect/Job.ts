@@ -15,8 +15,8 @@ import { Platform } from "./Platform.ts"
 import * as Reporting from "./Reporting.ts"
 import * as Triggers from "./Triggers.ts"
 
-/** A job was not accepted, or not cancelled. `reason` is `bad-request` for an invalid payload or option, and otherwise the platform's, such as
- * `not-found` or `no-capacity`. After `unavailable`, the job may have been stored anyway. If `retryable` is true, a
+/** A job was not accepted, or not cancelled. `reason` is `invalid` for a wrong option, `bad-request` for an invalid
+ * payload, and otherwise the platform's, such as `not-found` or `no-capacity`. After `unavailable`, the job may have been stored anyway. If `retryable` is true, a
  * retry may succeed and cannot create a duplicate. */
 export class EnqueueError extends Schema.TaggedError<EnqueueError>()("EnqueueError", {
   job: Schema.String,
@@ -86,10 +86,10 @@ export const make = <A>(name: string, options: Options<A>): Job<A> => {
 
   const key = Triggers.jobKey(name)
   const codec = Schema.fromJsonString(Schema.toCodecJson(options.payload))
-  const invalid = (problem: string): EnqueueError =>
+  const invalid = (problem: string, reason = "bad-request"): EnqueueError =>
     new EnqueueError({
       job: name,
-      reason: "bad-request",
+      reason,
       retryable: false,
       message: `cannot enqueue ${key}: ${problem}`
     })
@@ -108,7 +108,7 @@ export const make = <A>(name: string, options: Options<A>): Job<A> => {
   const enqueue = Effect.fn(`enqueue ${name}`, { kind: "producer" })(
     function*(payload: A, wanted?: EnqueueOptions, ...more: ReadonlyArray<unknown>) {
       const problem = KnownOptions.findProblem("enqueue()", enqueueOptions, [wanted, ...more])
-      if (problem !== undefined) return yield* invalid(problem)
+      if (problem !== undefined) return yield* invalid(problem, "invalid")
 
       const { delay, idempotencyKey, onDuplicate } = wanted || {}
       const platform = yield* Platform

@@ -47,7 +47,7 @@ describe("an argument that is not understood", () => {
     (options) =>
       Effect.gen(function*() {
         const enqueue = Job.make("a", { payload: Schema.Int, function: "app" }).enqueue(1, wrong(options))
-        expect(yield* Effect.flip(enqueue)).toMatchObject({ reason: "bad-request", retryable: false })
+        expect(yield* Effect.flip(enqueue)).toMatchObject({ reason: "invalid", retryable: false })
       }).pipe(Effect.provide(platform))
   )
 
