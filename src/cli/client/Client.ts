@@ -109,17 +109,28 @@ export const read = (
         : `the response was interrupted: ${messageOf(cause)}`
     }))
 
-const warned = new WeakSet<Session["Service"]>()
+const warned = new WeakMap<Session["Service"], Set<string>>()
 
-/** Warns once per command if the cluster stored a change with fewer copies than usual. */
-const warnAboutCopies = Effect.fnUntraced(function*({ headers }: BufferedResponse) {
-  const [, copies, target] = /^(\d)\/(\d)$/.exec(String(headers["x-shoal-copies"])) ?? []
+/** The ways in which a change fell short, by the header that reports each. */
+const shortfalls: Readonly<Record<string, (value: string) => string>> = {
+  "x-shoal-copies": (value) =>
+    `the change is stored on only ${value.replace("/", " of ")} disks; run \`shoal doctor\` to find out why`,
+  "x-shoal-unconfirmed": (nodes) => `${nodes} did not confirm the change, and will apply it once reachable`
+}
+
+/** Prints each kind of shortfall once per command. */
+const warnOfShortfalls = Effect.fnUntraced(function*({ headers }: BufferedResponse) {
   const session = Option.getOrUndefined(yield* Effect.serviceOption(Session))
-  if (copies === undefined || session === undefined || warned.has(session)) return
-  warned.add(session)
-  yield* session.printError(
-    `shoal: warning: the change is stored on only ${copies} of ${target} disks; run \`shoal doctor\` to find out why\n`
-  )
+  if (session === undefined) return
+
+  const printed = warned.get(session) ?? new Set()
+  warned.set(session, printed)
+  for (const [name, describe] of Object.entries(shortfalls)) {
+    const value = headers[name]
+    if (typeof value !== "string" || printed.has(name)) continue
+    printed.add(name)
+    yield* session.printError(`shoal: warning: ${describe(value)}\n`)
+  }
 })
 
 /** Sends a request and buffers the response, regardless of its status. */
@@ -130,7 +141,7 @@ export const call = (
 ): Effect.Effect<BufferedResponse, CommandError> =>
   open(server, request).pipe(
     Effect.flatMap((message) => read(message)),
-    Effect.tap(warnAboutCopies),
+    Effect.tap(warnOfShortfalls),
     Effect.timeoutOrElse({
       duration: timeout,
       orElse: () =>

@@ -12,6 +12,7 @@ import * as Schema from "effect/Schema"
 import type { Grant } from "../../contract/protocol/Grant.ts"
 import type * as StartupCheck from "../../contract/StartupCheck.ts"
 import { OnShortfall } from "../catalog/Durability.ts"
+import * as Unconfirmed from "../catalog/Unconfirmed.ts"
 import { Api, document } from "./AdminApi.ts"
 import * as AdminError from "./AdminError.ts"
 import type { AdminHandler, Reply, Request } from "./AdminHandler.ts"
@@ -120,7 +121,11 @@ const buildRoutes = <R>(handlers: Handlers<R>, { beforeScrape = Effect.void, uns
   return routes.map((route) => ({ ...route, pattern: compilePath(route.path) }))
 }
 
-/** Runs a route. Adds a header such as `X-Shoal-Copies: 2/3` if the request wrote fewer copies than usual. */
+/** Keeps a header well below the size that clients accept. */
+const maxUnconfirmed = 50
+
+/** Runs a route. Adds a header such as `X-Shoal-Copies: 2/3` if the request wrote fewer copies than usual, and
+ * `X-Shoal-Unconfirmed` if some nodes did not confirm its change. */
 const run = Effect.fnUntraced(function*<R>(
   { decode, handler, status }: Route<R>,
   request: Permissions.Request,
@@ -128,12 +133,20 @@ const run = Effect.fnUntraced(function*<R>(
 ): Effect.fn.Return<Reply, AdminError.Failure, R> {
   if (typeof handler !== "function") return yield* handler
   const payload = decode === undefined ? body : yield* decode(body)
-  let shortfall: string | undefined
-  const result = yield* Effect.provideService(handler({ ...request, payload }), OnShortfall, ({ copies, target }) => {
-    shortfall = `${copies}/${target}`
-  })
+  const notes: Record<string, string> = {}
+  const unconfirmed = new Set<string>()
+  const result = yield* handler({ ...request, payload }).pipe(
+    Effect.provideService(OnShortfall, ({ copies, target }) => {
+      notes["X-Shoal-Copies"] = `${copies}/${target}`
+    }),
+    Effect.provideService(Unconfirmed.Listener, (nodes) => nodes.forEach((node) => unconfirmed.add(node)))
+  )
+  if (unconfirmed.size > 0) {
+    notes["X-Shoal-Unconfirmed"] = [...unconfirmed].sort().slice(0, maxUnconfirmed).map(encodeURIComponent).join(", ")
+  }
+
   const { reply } = result instanceof AdminResponse.Encoded ? result : AdminResponse.json(result)
-  return { ...reply, status, ...(shortfall && { headers: { ...reply.headers, "X-Shoal-Copies": shortfall } }) }
+  return { ...reply, status, ...(Object.keys(notes).length > 0 && { headers: { ...reply.headers, ...notes } }) }
 })
 
 /** Serves `handlers`, the metrics and the OpenAPI document, and turns every failure into a JSON error response. */

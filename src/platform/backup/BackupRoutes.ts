@@ -13,6 +13,7 @@ import * as AdminResponse from "../api/AdminResponse.ts"
 import type { RouteRequest } from "../api/AdminRouter.ts"
 import { type Restore, type Restored } from "../api/BackupSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
+import * as Unconfirmed from "../catalog/Unconfirmed.ts"
 import * as DomainDeploy from "../deploy/DomainDeploy.ts"
 import * as GroupDeploy from "../deploy/GroupDeploy.ts"
 import * as StoppedFunctions from "../placement/StoppedFunctions.ts"
@@ -77,6 +78,6 @@ export const restore = Effect.fnUntraced(function*(request: Restore) {
   if (stopped !== undefined && expected === "restored") yield* StoppedFunctions.set(name, stopped)
   const outcome = yield* catalog.backup.restore({ snapshot, overwrite })
   if (outcome !== "conflict" && rollout !== undefined && Option.isNone(existing)) yield* restoreRollout(name, rollout)
-  yield* catalog.follow(name)
+  yield* Unconfirmed.report(catalog.follow(name))
   return yield* finish({ name, outcome, missing: [] })
 })

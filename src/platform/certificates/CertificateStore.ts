@@ -7,6 +7,7 @@ import type * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import type { NoMaster } from "../../library/cluster/ClusterError.ts"
 import { Catalog, Invalid, type NotDurable } from "../catalog/Catalog.ts"
+import * as Unconfirmed from "../catalog/Unconfirmed.ts"
 import { type SealError, Sealing } from "../secrets/Sealing.ts"
 import type { Certificate } from "./CertificateRecord.ts"
 import type { Add, Added, Listed } from "./CertificateSchemas.ts"
@@ -101,7 +102,7 @@ const remove = Effect.fn("Certificates.remove")(function*(text: string) {
   }
   yield* Inventory.updateCertificate(host, () => undefined)
   yield* Effect.annotateLogs(Effect.logInfo("a certificate was removed"), { host })
-  yield* Inventory.follow(host)
+  yield* Unconfirmed.report(Inventory.follow(host))
   return host
 })
 

@@ -12,6 +12,7 @@ import * as Schema from "effect/Schema"
 import { Cipher } from "../../library/membership/Cipher.ts"
 import { Catalog, Invalid } from "../catalog/Catalog.ts"
 import type * as Kind from "../catalog/Kind.ts"
+import * as Unconfirmed from "../catalog/Unconfirmed.ts"
 import * as KeyChain from "./KeyChain.ts"
 import { type Sealed, type SealError, Sealing } from "./Sealing.ts"
 import * as SecretRecord from "./SecretRecord.ts"
@@ -116,7 +117,7 @@ const restore = Effect.fnUntraced(function*<A>({ kind, sealedOf, withSealed }: D
     (current) =>
       (sealedIn(current) ?? existing) === existing ? Result.succeed(restored) : Result.fail({ _tag: "Kept" } as const)
   ).pipe(
-    Effect.andThen(catalog.follow(id)),
+    Effect.andThen(Unconfirmed.report(catalog.follow(id))),
     Effect.as(result("restored")),
     Effect.catchTag("Kept", () => Effect.succeed(result("kept")))
   )

@@ -16,6 +16,7 @@ import * as Problems from "../../library/actor/Problems.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import { CatalogNode } from "../catalog/CatalogNode.ts"
+import * as Unconfirmed from "../catalog/Unconfirmed.ts"
 import * as Buckets from "./Buckets.ts"
 import * as Capture from "./Capture.ts"
 import * as Copies from "./Copies.ts"
@@ -82,7 +83,7 @@ export const commit = Effect.fnUntraced(function*(
         })
       ))
   )
-  if (next.id !== before?.id) yield* catalog.follow(name)
+  if (next.id !== before?.id) yield* Unconfirmed.report(catalog.follow(name))
 })
 
 /** Records a change by the owner. The marker comes first, so that it is never behind the record. */
@@ -147,7 +148,10 @@ export const locate = Effect.fnUntraced(function*({ copies, self }: Parts, name:
 export const configure = Effect.fnUntraced(function*(parts: Parts, { name, settings }: Input<"Configure">) {
   const { record } = yield* locate(parts, name)
   yield* amend(parts, name, record, { ...record, settings: { ...record.settings, ...settings } })
-  return yield* Effect.as((yield* Catalog).follow(name), [])
+  const silent = yield* (yield* Catalog).follow(name)
+  return silent.length === 0
+    ? []
+    : [`${silent.join(", ")} did not confirm the change, and will apply it once reachable`]
 })
 
 export const damagedKey = (name: string): string => `damaged ${name}`

@@ -16,6 +16,18 @@ describe("Admin", () => {
     assert.deepInclude(unknown.body, { component: "cluster", reason: "not-a-member" })
   })
 
+  it("names a failed node that has not confirmed a domain's removal", () => {
+    const { ask, cluster } = started()
+    cluster.get(cluster.deploy("a", "hello", "1"))
+    const added = ask("a", "POST", "/system/domains", { domain: "shop.test", function: "hello" })
+    assert.deepStrictEqual([added.status < 300, added.headers], [true, undefined])
+
+    cluster.kill("c")
+    cluster.tellGone(["a", "b"], ["c"])
+    const removed = ask("a", "DELETE", "/system/domains", { domain: "shop.test" })
+    assert.strictEqual(removed.headers?.["X-Shoal-Unconfirmed"], "c")
+  })
+
   it("lists members in a stable format", () => {
     const { ask } = started()
     const { body, status } = ask("c", "GET", "/system/members")
