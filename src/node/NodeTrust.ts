@@ -85,11 +85,26 @@ const watchRefusals = Effect.fnUntraced(function*(
   }
 })
 
+const trackUnheard = Effect.fnUntraced(function*(nodes: ReadonlyArray<string>) {
+  const { views } = yield* ClusterManager
+  const unheard = new Set(nodes)
+  yield* Background.fork(
+    "former peers",
+    Stream.runForEach(views, ({ members }) =>
+      Effect.sync(() => {
+        if (unheard.size > 0) { for (const { id } of members) unheard.delete(id) }
+      }))
+  )
+  return unheard
+})
+
 const make = Effect.gen(function*() {
   const { recordStore, sync } = yield* CatalogNode
   const keyring = Option.getOrUndefined(yield* Effect.serviceOption(Keyring))
   const handshakes = yield* Handshakes
-  const hadPeers = !sync.isCompared() && (yield* SavedMembers.load)?.hasPeers === true
+  const saved = yield* SavedMembers.load
+  const hadPeers = !sync.isCompared() && saved?.hasPeers === true
+  const unheard = yield* trackUnheard(saved?.nodes ?? [])
   const state: State = { phase: sync.isCompared() ? "current" : "starting", refused: new Map(), removed: new Map() }
   const standing = yield* SubscriptionRef.make<Trust.Standing>(state.phase)
   const publish = Effect.gen(function*() {
@@ -125,7 +140,7 @@ const make = Effect.gen(function*() {
     handshakes.serve((key) => RemovedKeys.findProof(recordStore, key))
     yield* Background.fork("key refusals", watchRefusals({ handshakes, keyring }, state, publish))
   }
-  return { standing: SubscriptionRef.get(standing), changes: SubscriptionRef.changes(standing) }
+  return { standing: SubscriptionRef.get(standing), changes: SubscriptionRef.changes(standing), unheard }
 })
 
 /** Saves the member list as soon as the node gains its first peer or loses its last, so that it knows after a crash

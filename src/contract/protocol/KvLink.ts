@@ -204,7 +204,13 @@ export interface LeasedRead {
   readonly names: ReadonlyArray<string>
 }
 
+/** A result from a write that may still be dropped. It serves only a read that `allowsStale`. */
+export interface Doubtful {
+  readonly _tag: "Doubtful"
+  readonly result: Result | Oversized
+}
+
 /** Undefined if the copy has refused the lease, or has failed. A value that is stored in parts is `Oversized`. */
-export type LeasedResults = ReadonlyArray<Result | Oversized> | undefined
+export type LeasedResults = ReadonlyArray<Result | Oversized | Doubtful> | undefined
 
 export const failure = (reason: Failure["reason"], message: string): Failure => ({ _tag: "Failure", reason, message })

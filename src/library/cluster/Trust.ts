@@ -15,10 +15,13 @@ export class Trust extends Context.Service<Trust, {
   readonly standing: Effect.Effect<Standing>
   /** Emits the standing, and then every change. */
   readonly changes: Stream.Stream<Standing>
+  /** The nodes that this one knew before it restarted, and that gossip has not mentioned since. */
+  readonly unheard: ReadonlySet<string>
 }>()("shoal/cluster/Trust") {}
 
 /** For a member that stores nothing that could be out of date, such as an agent. */
 export const alwaysCurrent: Trust["Service"] = {
   standing: Effect.succeed("current"),
-  changes: Stream.concat(Stream.succeed("current"), Stream.never)
+  changes: Stream.concat(Stream.succeed("current"), Stream.never),
+  unheard: new Set()
 }

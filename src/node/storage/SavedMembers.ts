@@ -5,6 +5,7 @@ import * as Option from "effect/Option"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
 import * as Background from "../../library/actor/Background.ts"
+import * as NodeMeta from "../../library/cluster/state/NodeMeta.ts"
 import * as Store from "../../library/cluster/Store.ts"
 import { Trust } from "../../library/cluster/Trust.ts"
 import type { Membership } from "../../library/membership/Membership.ts"
@@ -22,6 +23,8 @@ export interface Loaded {
   readonly living: boolean
   /** Whether any saved member had not left. A member that was marked as failed may have been cut off instead. */
   readonly hasPeers: boolean
+  /** The names of the nodes among those members. */
+  readonly nodes: ReadonlyArray<string>
 }
 
 export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effect.gen(function*() {
@@ -37,8 +40,13 @@ export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effec
     })
     return undefined
   }
-  const statuses = saved.success.states.map(({ status }) => status)
-  return { bytes, living: statuses.some(Member.isActive), hasPeers: statuses.some((status) => status !== "left") }
+  const peers = saved.success.states.filter(({ status }) => status !== "left")
+  return {
+    bytes,
+    living: peers.some(({ status }) => Member.isActive(status)),
+    hasPeers: peers.length > 0,
+    nodes: peers.filter(({ meta }) => NodeMeta.decode(meta) !== undefined).map(({ id }) => id)
+  }
 }).pipe(
   Effect.catch((error) =>
     Effect.as(

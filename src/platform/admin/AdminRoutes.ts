@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import { Keys } from "../../library/cluster/keys/Keys.ts"
+import type { Trust } from "../../library/cluster/Trust.ts"
 import type { Cipher } from "../../library/membership/Cipher.ts"
 import { Membership } from "../../library/membership/Membership.ts"
 import type { MemberId } from "../../library/swim/Member.ts"
@@ -88,6 +89,7 @@ export type Services =
   | Secrets
   | Stats
   | Tokens
+  | Trust
   | Volumes.Loader
 
 const withBackup = Lazy.fromImport(() => import("../backup/BackupRoutes.ts"))

@@ -8,10 +8,28 @@ import type * as Layout from "./Layout.ts"
 import * as Majority from "./Majority.ts"
 
 export type Response =
-  | { readonly _tag: "Answered"; readonly promised: number; readonly offset: number; readonly isVerified: boolean }
+  | {
+    readonly _tag: "Answered"
+    readonly promised: number
+    readonly offset: number
+    readonly isVerified: boolean
+    /** The lease that the ping asked for. */
+    readonly leaseMs: number
+  }
   /** Its process has ended, or its node no longer has the copy. */
   | { readonly _tag: "Gone" }
   | { readonly _tag: "Silent" }
+
+export interface Ping {
+  readonly copy: string
+  readonly leaseMs?: number | undefined
+}
+
+/** When a ping was sent, and when it ended. */
+interface Timing {
+  readonly askedAt: number
+  readonly now: number
+}
 
 /** A term, and this node's copy in it. */
 export interface Tenure {
@@ -25,6 +43,7 @@ interface Contact {
   readonly askedAt: number
   /** When the last ping that got an answer was sent. */
   readonly answeredAt: number
+  readonly leasedUntil: number
   readonly promised: number
 }
 
@@ -34,7 +53,10 @@ export interface Revocation {
   readonly term: number
 }
 
+/** The longest lease. After a holder's crash, writes pause until its lease has expired. */
 export const leaseMs = 3000
+/** Leaves the ping of the next second 300 ms. A holder asks for it while its pings have lately needed half of that. */
+export const short = { leaseMs: 1300, renewalMs: 1150, afterMs: 30_000 }
 /** How long a holder that was replaced still counts as unreachable, unless it answers a ping. */
 const silenceMs = 30_000
 const maxSkewMs = 2000
@@ -46,9 +68,12 @@ export const median = (values: ReadonlyArray<number>): number | undefined =>
 
 export class Contacts {
   readonly #contacts = new Map<string, Contact>()
+  /** When the lease of each copy expires. */
   readonly #grants = new Map<string, number>()
   readonly #revocations = new Set<Revocation>()
   readonly #startedAt: number
+  /** When a lease was last renewed too late for a short one. */
+  #lateAt: number
   /** The store's time minus monotonic time. */
   offset: number | undefined
   /** Whether this node's clock matched the store's when they were last compared. */
@@ -56,20 +81,31 @@ export class Contacts {
 
   constructor(now: number) {
     this.#startedAt = now
+    this.#lateAt = now
+  }
+
+  /** The lease to ask for. */
+  wantedLeaseMs(now: number): number {
+    return now < this.#lateAt + short.afterMs ? leaseMs : short.leaseMs
   }
 
   /** Answers a copy's ping with a promise. The answer is a lease unless that promise is above the copy's term. */
-  grant(copy: string, promised: number, now: number): number {
+  grant({ copy, leaseMs: wantedMs = leaseMs }: Ping, promised: number, now: number): number {
     const terms = [...this.#revocations].filter(({ copies }) => copies.includes(copy)).map(({ term }) => term)
-    if (terms.length === 0) Bounded.set(this.#grants, copy, now, maxContacts)
+    const expiry = Math.max(this.#expiryOf(copy), now + wantedMs)
+    if (terms.length === 0) Bounded.set(this.#grants, copy, expiry, maxContacts)
     return Math.max(promised, ...terms)
   }
 
-  /** Stops renewing the copies' leases until `restore`, and returns when the last one expires. An earlier process may have
-   * granted a lease just before this one started. */
+  /** An earlier process may have granted a lease just before this one started. */
+  #expiryOf(copy: string): number {
+    return this.#grants.get(copy) ?? this.#startedAt + leaseMs
+  }
+
+  /** Stops renewing the copies' leases until `restore`, and returns when the last one expires. */
   revoke(revocation: Revocation): number {
     this.#revocations.add(revocation)
-    return Math.max(...revocation.copies.map((copy) => (this.#grants.get(copy) ?? this.#startedAt) + leaseMs))
+    return Math.max(...revocation.copies.map((copy) => this.#expiryOf(copy)))
   }
 
   restore(revocation: Revocation): void {
@@ -83,12 +119,28 @@ export class Contacts {
     }
   }
 
-  record({ copy, node }: Layout.Seat, response: Response, askedAt: number): void {
-    const before = this.#contacts.get(copy) ?? { askedAt, answeredAt: -Infinity, promised: 0 }
-    if (askedAt < before.askedAt) return
-    const contact = response._tag === "Answered"
-      ? { node, response, askedAt, answeredAt: askedAt, promised: response.promised }
-      : { ...before, node, response, askedAt }
+  record({ copy, node }: Layout.Seat, response: Response, { askedAt, now }: Timing): void {
+    const before = this.#contacts.get(copy)
+    if (askedAt < (before?.askedAt ?? -Infinity)) return
+
+    let contact: Contact = {
+      answeredAt: -Infinity,
+      leasedUntil: -Infinity,
+      promised: 0,
+      ...before,
+      node,
+      response,
+      askedAt
+    }
+    if (response._tag === "Answered") {
+      if (now > (before?.askedAt ?? askedAt) + short.renewalMs) this.#lateAt = now
+      contact = {
+        ...contact,
+        answeredAt: askedAt,
+        leasedUntil: askedAt + response.leaseMs,
+        promised: response.promised
+      }
+    }
     Bounded.set(this.#contacts, copy, contact, maxContacts)
   }
 
@@ -111,7 +163,7 @@ export class Contacts {
   /** Whether no later term can have started. */
   hasLease({ layout, own }: Tenure, now: number): boolean {
     const isLeased = (contact: Contact | undefined): boolean =>
-      contact !== undefined && contact.promised <= layout.term && now < contact.answeredAt + leaseMs
+      contact !== undefined && contact.promised <= layout.term && now < contact.leasedUntil
     return Majority.count(
       layout,
       ({ copy }) => copy === own || isLeased(this.#contacts.get(copy)) ? "present" : "missing"
@@ -121,7 +173,7 @@ export class Contacts {
   /** Until when no later term can have started, unless another response arrives. It looks at most `leaseMs` ahead. */
   leaseEnd(tenure: Tenure, now: number): number {
     const expiries = tenure.layout.active.flatMap(({ copy }) => this.#contacts.get(copy) ?? [])
-      .map(({ answeredAt }) => answeredAt + leaseMs)
+      .map(({ leasedUntil }) => leasedUntil)
     return Math.min(now + leaseMs, ...[now, ...expiries].filter((at) => at >= now && !this.hasLease(tenure, at)))
   }
 

@@ -154,8 +154,8 @@ const decide = Effect.fnUntraced(function*(store: StoreView.StoreView, memory: M
       slow: trackSlow(memory, responses, store.now())
     }
     const hasResponded = (node: string): boolean => responses.get(node)?._tag === "Success"
-    const mayPlan = store.known !== undefined || recovers || Founding.mayCreate(store.view, hasResponded)
-    const electors = mayPlan ? [] : Founding.electors(store.view).filter((node) => !hasResponded(node))
+    const mayPlan = store.known !== undefined || recovers || Founding.mayCreate(store, hasResponded)
+    const electors = mayPlan ? [] : Founding.electors(store).filter((node) => !hasResponded(node))
     const { plan, survey } = mayPlan
       ? Triage.decide(all, nonce)
       : { survey: all, plan: Planner.wait(Founding.describeWait(electors)) }

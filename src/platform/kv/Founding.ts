@@ -5,10 +5,17 @@ import * as Advice from "./Advice.ts"
 /** Each one loads the store's code to respond, so a large cluster does not ask all its nodes. */
 const maxElectors = 15
 
+/** What a node knows of the others. `unheard` is that of its `Trust`. */
+export interface Knowledge {
+  readonly view: ClusterView
+  readonly unheard: ReadonlySet<string>
+}
+
 /** The nodes that vote. A failed node stays among them until it is forgotten. */
-export const electors = ({ members }: ClusterView): ReadonlyArray<string> =>
-  members.filter(({ meta, status }) => meta !== undefined && status !== "left").map(({ id }) => id).sort()
-    .slice(0, maxElectors)
+export const electors = ({ unheard, view }: Knowledge): ReadonlyArray<string> => {
+  const listed = view.members.filter(({ meta, status }) => meta !== undefined && status !== "left").map(({ id }) => id)
+  return [...new Set([...listed, ...unheard])].sort().slice(0, maxElectors)
+}
 
 /** Explains why a side without these electors cannot tell whether the store exists. */
 export const describeWait = (missing: ReadonlyArray<string>): string => {
@@ -16,8 +23,10 @@ export const describeWait = (missing: ReadonlyArray<string>): string => {
   return `it is waiting for ${names}, which may have created it behind a network failure; ${Advice.toResume(names)}`
 }
 
-/** Whether most electors have responded, or the half that has the first. */
-export const mayCreate = (view: ClusterView, hasResponded: (node: string) => boolean): boolean => {
-  const votes = electors(view).map(hasResponded)
-  return 2 * votes.filter(Boolean).length + Number(votes[0] === true) > votes.length
+/** Whether most electors have responded, or the half that has the first. A saved member list may lack the latest nodes,
+ * so it wins no tie. */
+export const mayCreate = (knowledge: Knowledge, hasResponded: (node: string) => boolean): boolean => {
+  const votes = electors(knowledge).map(hasResponded)
+  const winsTie = votes[0] === true && knowledge.unheard.size === 0
+  return 2 * votes.filter(Boolean).length + Number(winsTie) > votes.length
 }

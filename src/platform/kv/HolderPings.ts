@@ -102,18 +102,22 @@ export class HolderPings {
     const { copy, node } = seat
     const store = this.#store
     const askedAt = store.now()
-    const ping = { copy: this.#local.state?.copy ?? "", knows: store.known?.id }
+    const ping = {
+      copy: this.#local.state?.copy ?? "",
+      knows: store.known?.id,
+      leaseMs: this.contacts.wantedLeaseMs(askedAt)
+    }
     return store.call(node, (peer) => peer.KvPing(ping), { timeoutMs: pingTimeoutMs, confirmsExit: true }).pipe(
       Effect.match({
         onFailure: ({ reason }): Response => ({ _tag: reason === "exited" ? "Gone" : "Silent" }),
         onSuccess: ({ isVerified = false, known, promised, wallTime, ...found }): Response => {
           store.learn(known)
           return found.copy === copy
-            ? { _tag: "Answered", promised, offset: wallTime - store.now(), isVerified }
+            ? { _tag: "Answered", promised, offset: wallTime - store.now(), isVerified, leaseMs: ping.leaseMs }
             : { _tag: "Gone" }
         }
       }),
-      Effect.map((response) => this.contacts.record(seat, response, askedAt))
+      Effect.map((response) => this.contacts.record(seat, response, { askedAt, now: store.now() }))
     )
   }
 

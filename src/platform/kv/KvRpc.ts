@@ -71,8 +71,8 @@ export class KvRpc extends RpcGroup.make(
   }),
   /** Renews the caller's read lease, unless the receiver has promised a later term. */
   Rpc.make("KvPing", {
-    /** The response omits a layout that the caller `knows`. */
-    payload: { copy: Schema.String, knows: Schema.optional(term) },
+    /** The response omits a layout that the caller `knows`. Without `leaseMs`, the lease is the longest. */
+    payload: { copy: Schema.String, knows: Schema.optional(term), leaseMs: Schema.optional(Schema.Finite) },
     success: Schema.Struct({
       copy: Schema.optional(Schema.String),
       promised: Schema.Finite,

@@ -72,9 +72,10 @@ const findObstacle = (survey: Survey, current: ReadonlyArray<Reached>): string |
   const awaited = Quorum.awaited(survey)
   const isUp = ({ node }: Layout.Seat): boolean => running.has(node)
   const advisePatience = (seats: ReadonlyArray<Layout.Seat>): string =>
-    `it is waiting for a response from ${namesOf(seats.filter(isUp))}, which may be busy or still starting`
+    `it is waiting for a response from ${namesOf(seats.filter(isUp))}, which may be busy or still starting; ` +
+    `only if \`shoal members\` reports a failure, ${Advice.toResume(namesOf(seats))}`
 
-  // Giving up a node that is known to be running could split the store, so no message suggests that.
+  // Giving up a node that is running could split the store.
   if (awaited.some(isUp)) return advisePatience(awaited)
   if (awaited.length > 0) {
     return `it is waiting for ${namesOf(awaited)}, which may still be writing behind a network failure; ` +

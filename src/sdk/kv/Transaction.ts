@@ -76,7 +76,7 @@ const run = async <A>({ confirmed, store, turns }: Shared, body: Body<A>): Promi
     if (turn !== undefined || turns.isContended(key)) await joinLine(key)
     const ageMs = maxAgeMs ?? (turn === undefined ? undefined : handoffMs)
     const guess = ageMs === undefined ? undefined : confirmed.find(key, store.now() - ageMs)
-    return guess ?? store.send({ _tag: "Get", key })
+    return guess ?? store.send({ _tag: "Get", key, allowsStale: true })
   }
 
   try {

@@ -16,7 +16,7 @@ const withFile = (file: Uint8Array | undefined) => {
 
 describe("SavedMembers", () => {
   it("loads the saved list and ignores a missing, truncated or invalid file", () => {
-    assert.deepStrictEqual(withFile(Store.seal(bytes)), { bytes, living: true, hasPeers: true })
+    assert.deepStrictEqual(withFile(Store.seal(bytes)), { bytes, living: true, hasPeers: true, nodes: [] })
     assert.isUndefined(withFile(undefined))
     assert.isUndefined(withFile(Store.seal(bytes).subarray(0, 40)))
     assert.isUndefined(withFile(Store.seal(Uint8Array.of(1, 2, 3))))

@@ -9,6 +9,7 @@ import type { Grant } from "../../../src/contract/protocol/Grant.ts"
 import type { Starter } from "../../../src/contract/StartupCheck.ts"
 import { ClusterManager } from "../../../src/library/cluster/ClusterManager.ts"
 import { Keys } from "../../../src/library/cluster/keys/Keys.ts"
+import { alwaysCurrent, Trust } from "../../../src/library/cluster/Trust.ts"
 import * as NodeCipher from "../../../src/library/member/NodeCipher.ts"
 import { Membership, NotFailed } from "../../../src/library/membership/Membership.ts"
 import * as Admin from "../../../src/platform/admin/Admin.ts"
@@ -136,6 +137,7 @@ export const services = (cluster: CatalogCluster, node: string, overrides: Overr
     Layer.succeed(Doctor, { checkup: Effect.succeed({ node, findings: [] }) }),
     Layer.succeed(Listeners, () => ({})),
     Layer.succeed(Logs, logs),
+    Layer.succeed(Trust, alwaysCurrent),
     Layer.succeed(Stats, { of: () => Effect.succeed(new Map()) })
   )
 

@@ -41,7 +41,8 @@ const start = () => {
       Problems.layer,
       Layer.succeed(Trust.Trust, {
         standing: SubscriptionRef.get(standing),
-        changes: SubscriptionRef.changes(standing)
+        changes: SubscriptionRef.changes(standing),
+        unheard: new Set<string>()
       }),
       Layer.succeed(Catalog, catalog),
       Layer.succeed(CatalogNode, cluster.partsOf("a")),

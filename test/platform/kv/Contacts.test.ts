@@ -14,10 +14,10 @@ const combine = ([node, ...rest]: ReadonlyArray<string>): Array<Responses> =>
 /** The holder `a` got an answer from every peer, and then the same response each second, until those leases expired. */
 const hasLease = (latest: Layout.Layout, peers: Responses): boolean => {
   const contacts = new Contacts(0)
-  const answer = { _tag: "Answered", promised: latest.term, offset: 0, isVerified: true } as const
+  const answer = { _tag: "Answered", promised: latest.term, offset: 0, isVerified: true, leaseMs } as const
   for (let now = 0; now <= leaseMs; now += 1000) {
     for (const [node, _tag] of peers) {
-      contacts.record({ copy: node, node }, now === 0 || _tag === "Answered" ? answer : { _tag }, now)
+      contacts.record({ copy: node, node }, now === 0 || _tag === "Answered" ? answer : { _tag }, { askedAt: now, now })
     }
   }
   return contacts.leaseEnd({ layout: latest, own: "a" }, leaseMs) > leaseMs
@@ -42,6 +42,24 @@ describe("a read lease", () => {
     expect(leased.filter(({ latest, peers }) => isOutvoted(latest, peers))).toEqual([])
   })
 
+  it("is short only while it is renewed in time", () => {
+    const contacts = new Contacts(0)
+    const answer = { _tag: "Answered", promised: 1, offset: 0, isVerified: true, leaseMs } as const
+    const wanted = Array.from({ length: 80 }, (_, second) => {
+      const askedAt = 1000 * second
+      contacts.record({ copy: "b", node: "b" }, answer, { askedAt, now: askedAt + (second === 40 ? 200 : 2) })
+      return contacts.wantedLeaseMs(askedAt + 500)
+    })
+    expect([29, 30, 39, 40, 69, 70].map((second) => wanted[second])).toEqual([3000, 1300, 1300, 3000, 3000, 1300])
+  })
+
+  it("is not cut short by a shorter one, whose response may be lost", () => {
+    const contacts = new Contacts(0)
+    contacts.grant({ copy: "b" }, 1, 10_000)
+    contacts.grant({ copy: "b", leaseMs: 1300 }, 1, 11_000)
+    expect(contacts.revoke({ copies: ["b"], term: 2 })).toBe(13_000)
+  })
+
   it("does not outlast the exits of the other holders", () => {
     expect(hasLease(layout("abc"), [["b", "Gone"], ["c", "Gone"]])).toBe(false)
     expect(hasLease(layout("abc"), [["b", "Gone"], ["c", "Answered"]])).toBe(true)
@@ -55,8 +73,11 @@ describe("a revocation", () => {
   /** Whether `b` gets a lease from the response to a ping. */
   const leases = (grantor: Contacts, now: number): boolean => {
     const caller = new Contacts(0)
-    const promised = grantor.grant("b", latest.term, now)
-    caller.record({ copy: "a", node: "a" }, { _tag: "Answered", promised, offset: 0, isVerified: true }, now)
+    const promised = grantor.grant({ copy: "b" }, latest.term, now)
+    caller.record({ copy: "a", node: "a" }, { _tag: "Answered", promised, offset: 0, isVerified: true, leaseMs }, {
+      askedAt: now,
+      now
+    })
     return caller.hasLease({ layout: latest, own: "b" }, now)
   }
 

@@ -5,8 +5,8 @@ import * as Founding from "../../../src/platform/kv/Founding.ts"
 
 const node = (id: string, status = "alive") => ({ id, status, meta: {} })
 
-const mayCreate = (members: ReadonlyArray<object>, side: ReadonlyArray<string>): boolean =>
-  Founding.mayCreate({ members } as ClusterView, (id) => side.includes(id))
+const mayCreate = (members: ReadonlyArray<object>, side: ReadonlyArray<string>, unheard = ""): boolean =>
+  Founding.mayCreate({ view: { members } as ClusterView, unheard: new Set(unheard) }, (id) => side.includes(id))
 
 it.each([1, 2, 3, 4, 5, 6])("lets exactly one side of %i nodes create the store", (size) => {
   const names = "abcdef".slice(0, size).split("")
@@ -20,6 +20,13 @@ it.each([1, 2, 3, 4, 5, 6])("lets exactly one side of %i nodes create the store"
     const wins = left.length === right.length ? left.includes("a") : left.length > right.length
     expect([decide(left, right), decide(right, left)], left.join()).toEqual([wins, !wins])
   }
+})
+
+it("counts the nodes from before a restart, and then wins no tie", () => {
+  const [a, b] = [node("a"), node("b")]
+  expect(mayCreate([a], ["a"], "b")).toBe(false)
+  expect(mayCreate([a, b], ["a", "b"], "cde")).toBe(false)
+  expect(mayCreate([a, b], ["a", "b"], "c")).toBe(true)
 })
 
 it("counts neither agents nor nodes that have left", () => {

@@ -81,7 +81,8 @@ export const all: ReadonlyArray<Mutant> = [
     "present = layout.active",
     "present = Layout.holders(layout)"
   ]),
-  mutant("both-halves-create", "first-use", 2, "founding", ["Founding", "Number(votes[0] === true)", "1"]),
+  mutant("both-halves-create", "first-use", 2, "founding", ["Founding", "Number(winsTie)", "1"]),
+  mutant("restart-forgets-electors", "first-use", 2, "founding", ["Founding", "...listed, ...unheard", "...listed"]),
   mutant("forgotten-node-excused", "forget", 2, "durable", [
     "Quorum",
     `isGivenUp(survey, seat) ? "excused"`,
@@ -183,6 +184,7 @@ export const all: ReadonlyArray<Mutant> = [
   mutant("needs-twice-the-room", "uneven-disks", 3, "converges", ["Footprint", "Math.min(atMost, measured)", "atMost"]),
   // Calls
   mutant("stale-by-default", "minority", 3, "strict", ["Client", "operation.allowsStale === true", "true"]),
+  mutant("unconfirmed-batch-read", "lost-batch", 2, "undone", ["ConsistentRead", "question === undefined", "true"]),
   mutant("consistent-without-lease", "minority", 3, "strict", ["Holder", "watch.lease !== undefined", "true"]),
   mutant("lease-trusts-exit", "feigned-exit", 3, "strict", [
     "Contacts",
@@ -206,7 +208,7 @@ export const all: ReadonlyArray<Mutant> = [
     "slice(1, 2).filter"
   ]),
   mutant("no-receipts", "crash", 3, "once", ["database/Draft", "receipt?.number === number", "number === 0"]),
-  mutant("lease-never-expires", "freeze", 3, "fresh", ["Contacts", "leaseMs = 3000", "leaseMs = 3e6"], [
+  mutant("lease-never-expires", "freeze", 3, "fresh", ["Contacts", "askedAt + response.leaseMs", "askedAt + 3e6"], [
     "Holder",
     "contacts.revoke(revocation) -",
     "0 -"

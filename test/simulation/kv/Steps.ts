@@ -1,7 +1,7 @@
 /** The faults and changes of a history. Each step starts on a settled cluster, and leaves every machine able to join. */
-import { leaseMs } from "../../../src/platform/kv/Contacts.ts"
+import { leaseMs, short } from "../../../src/platform/kv/Contacts.ts"
 import { addressesOf } from "../lifecycle/SimMachine.ts"
-import { type KvCluster, selectState } from "./KvCluster.ts"
+import { encode, type KvCluster, selectState } from "./KvCluster.ts"
 import { placements } from "./Placements.ts"
 import {
   always,
@@ -72,8 +72,14 @@ const expectReads = (cluster: KvCluster, machines: ReadonlyArray<number>): void 
 /** Splits a cluster that has no store yet, and uses it on every node. */
 export const useFirstWhileSplit = (cluster: KvCluster): void => {
   const all = cluster.shuffle(cluster.running)
-  separate(cluster, all.slice(0, all.length >> 1))
+  const side = all.slice(0, all.length >> 1)
+  separate(cluster, side)
   cluster.world.runFor(cluster.pick([0, 3000, 15_000]))
+  if (cluster.below(2) === 0) {
+    cluster.crash(side)
+    cluster.start(side)
+    cluster.world.runFor(cluster.pick([0, 15_000]))
+  }
   const increment = (machine: number) =>
     cluster.call(machine, { _tag: "Increment", namespace: "probes", key: "uses", by: 1 })
   const counts = [...all, ...all].map(increment).flatMap((result) => result._tag === "Written" ? [result.count] : [])
@@ -89,9 +95,11 @@ export const steps = {
     copies: lessOne,
     run: ({ cluster, holders, load, wait }) => {
       const victim = cluster.pick(holders)
+      const isCalm = holders.length > 2 && cluster.below(4) === 0
+      if (isCalm) cluster.world.runFor(short.afterMs + leaseMs)
       cluster.crash([victim])
       // The next term waits for the victim's lease.
-      const withinMs = 500 + leaseMs
+      const withinMs = 500 + (isCalm ? short.leaseMs : leaseMs)
       if (holders.length > 2) {
         cluster.pick([
           () => expectWrite(cluster, cluster.pick(cluster.running), withinMs),
@@ -130,6 +138,23 @@ export const steps = {
       cluster.world.runFor(12_000)
       cluster.setPaused(primary, false)
       wait(200)
+    }
+  },
+  /** A holder is cut off just after it has synced a batch, which the others may go on without. */
+  "lost-batch": {
+    minSize: 2,
+    run: ({ cluster, holders: [primary = 0, victim = 0] }) => {
+      const key = `lost ${cluster.world.now}`
+      const row = cluster.machine(victim).storage.kv.database?.prepare("SELECT 1 FROM rows WHERE instr(path, ?)")
+      cluster.post(victim, { _tag: "Put", namespace: "probes", key, value: encode("lost") }, () => {})
+      for (let left = 2000; left > 0 && row?.get(key) === undefined; left--) cluster.world.runFor(0.1)
+      cluster.split([victim])
+
+      const seen = cluster.get(victim, key, "probes")
+      cluster.world.runFor(12_000)
+      const kept = cluster.get(primary, key, "probes")
+      expect(seen !== "lost" || kept !== null, "[undone] a read returned a write that was then dropped")
+      cluster.heal()
     }
   },
   /** Two holders crash, perhaps before a term has started without the first. */

@@ -108,7 +108,8 @@ export const strains = {
       cluster.start(all)
       cluster.world.runFor(8000)
       const { obstacle = "" } = cluster.review(cluster.pick(all)) ?? {}
-      expect(!/shoal (forget|kv recover)/.test(obstacle), `[advice] every node is running, but ${obstacle}`)
+      const isPremature = obstacle.includes("shoal kv recover") && !obstacle.includes("only if")
+      expect(!isPremature, `[advice] every node is running, but ${obstacle}`)
     }
   },
   /** The store serves before any file has been verified, and one of them turns out to be damaged. */
@@ -320,7 +321,8 @@ export const strains = {
       const machine = cluster.pick(cluster.running)
       grow(cluster, machine)
       using _ = slowDown(cluster, holders, { rowMs: 2.5 })
-      const rowsRead = () => holders.map((each) => cluster.machine(each).storage.kv.rowsByCommand.get("read") ?? 0)
+      const rowsRead = () =>
+        holders.map((each) => cluster.machine(each).storage.kv.rowsByCommand.get("readConsistently") ?? 0)
       const before = rowsRead()
 
       const page = cluster.call(machine, { _tag: "List", namespace, prefix: "key", limit: 1000 })

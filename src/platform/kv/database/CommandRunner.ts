@@ -71,7 +71,7 @@ export type Reply =
     readonly message: string
   })
 
-const readOnly: ReadonlySet<keyof Commands> = new Set(["read", "readLeased", "draft"])
+const readOnly: ReadonlySet<keyof Commands> = new Set(["read", "readConsistently", "readLeased", "confirm", "draft"])
 /** The commands that move the copy's mark. */
 const advancing: ReadonlySet<keyof Commands> = new Set(["apply", "applyDraft", "install"])
 

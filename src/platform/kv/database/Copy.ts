@@ -6,6 +6,7 @@
 import type { DatabaseSync } from "node:sqlite"
 import type * as KvLink from "../../../contract/protocol/KvLink.ts"
 import type { CopyState, History } from "../CopyState.ts"
+import * as Doubt from "../Doubt.ts"
 import * as Gate from "../engine/Gate.ts"
 import type { Payload } from "../KvRpc.ts"
 import type {
@@ -81,6 +82,8 @@ const grace = { upload: 60, download: 5 }
 const scrubRest = 600
 const maxProposals = 32
 
+const pathsOf = ({ removed, rows }: Changes): ReadonlyArray<string> => [...removed, ...rows.map(({ path }) => path)]
+
 const sumOf = (rows: Changes["rows"]): number =>
   new Map(rows.map(({ checksum, path }) => [path, checksum])).values().reduce((sum, each) => sum + each, 0)
 
@@ -99,6 +102,8 @@ export class Copy {
   #cachedGate: Gate.Gate | undefined
   /** The latest result of `draft`, so that it need not travel back to this thread. */
   #drafted: Batch | undefined
+  /** The last batch that the primary has sent in this term, until it is confirmed. */
+  #doubt: Doubt.Doubt | undefined
   #state: CopyState
   /** Whether every row has been verified since the file was opened. */
   #isVerified = false
@@ -158,7 +163,7 @@ export class Copy {
   }
 
   #change(changes: Changes): void {
-    const paths = [...changes.removed, ...changes.rows.map(({ path }) => path)]
+    const paths = pathsOf(changes)
     if (paths.includes(Gate.path)) this.#cachedGate = undefined
     this.#scans.preserve(paths)
     this.#log?.append([...new Set(paths)], this.#table.totals.checksum)
@@ -168,7 +173,7 @@ export class Copy {
   }
 
   #append(batch: Batch): boolean {
-    const { checksum, history, previous, removed, rows, sequence } = batch
+    const { checksum, history, previous, rows, sequence } = batch
     if (previous !== this.#state.sequence) return false
     if (sequence === previous) return true
     const isComplete = this.#state.history !== undefined
@@ -176,7 +181,7 @@ export class Copy {
     this.#save({ sequence, ...isComplete && history && { history } }, () => {
       this.#change(batch)
       if (isComplete && checksum !== undefined && checksum !== this.#table.totals.checksum) throw new Mismatch()
-      const paths = [...removed, ...rows.map(({ path }) => path)]
+      const paths = pathsOf(batch)
       const sum = isComplete ? sumOf(rows) : undefined
       this.#table.setRecord("position", { previous, sequence, paths, sum } satisfies Position)
     })
@@ -282,6 +287,7 @@ export class Copy {
   install({ history, layout, sequence }: Payload<"KvInstall">): CopyState {
     this.#requirePrepared(layout.id)
     if (history === undefined || layout.diverged.length > 0) this.#scans.closeAll()
+    this.#doubt = undefined
     const position: Position = { previous: sequence, sequence, paths: [] }
     this.#save(
       { layout, sequence, history, proposed: [], isOpenSinceTerm: true },
@@ -319,11 +325,17 @@ export class Copy {
     if (batch?.sequence !== sequence) throw new Stale()
     this.#drafted = undefined
     this.apply({ batch, term })
+    this.#doubt = undefined
   }
 
   apply({ batch, term }: Payload<"KvApply">): void {
     this.#requireActive(term)
     if (!this.#append(batch)) throw new Stale()
+    this.#doubt = { sequence: batch.sequence, paths: new Set(pathsOf(batch)) }
+  }
+
+  confirm({ layout, sequence }: Doubt.Question): void {
+    if (layout.id === this.#state.layout?.id && sequence === this.#doubt?.sequence) this.#doubt = undefined
   }
 
   /** Returns the time for lifetimes. */
@@ -344,16 +356,31 @@ export class Copy {
     )
   }
 
+  /** The results hold only if the `question`, if any, is settled. */
+  readConsistently(
+    input: Parameters<Copy["read"]>[0]
+  ): { readonly results: ReadonlyArray<Result>; readonly question?: Doubt.Question } {
+    const results = this.read(input)
+    const { copy: own, layout, sequence } = this.#state
+    const doubt = this.#doubt
+    const isAffected = doubt !== undefined && input.reads.some((read) => Doubt.affects(doubt, read))
+    return isAffected && layout !== undefined ? { results, question: { layout, own, sequence } } : { results }
+  }
+
   /** `at` is the monotonic time. The lease was issued earlier, so the copy may have been fenced since. */
   readLeased({ at, lease, names }: KvLink.LeasedRead & { readonly at: number }): KvLink.LeasedResults {
     if (at >= lease.until) throw new Stale()
     this.#requireActive(lease.term)
     const now = this.#admit({ term: lease.term, pass: lease.pass, now: Math.round(at + lease.offset) })
 
-    const results: Array<Result | KvLink.Oversized> = []
+    const results: Array<Result | KvLink.Oversized | KvLink.Doubtful> = []
     for (let index = 0; index < names.length; index += 2) {
-      const result = Rows.toResult(this.#table.get(Paths.of(names[index] ?? "", names[index + 1] ?? "")), now)
-      results.push(result._tag === "Found" && result.blob ? { _tag: "Oversized", size: result.blob.size } : result)
+      const path = Paths.of(names[index] ?? "", names[index + 1] ?? "")
+      const found = Rows.toResult(this.#table.get(path), now)
+      const result = found._tag === "Found" && found.blob
+        ? { _tag: "Oversized", size: found.blob.size } as const
+        : found
+      results.push(this.#doubt?.paths.has(path) === true ? { _tag: "Doubtful", result } : result)
     }
     return results
   }

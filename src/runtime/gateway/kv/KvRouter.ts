@@ -90,7 +90,12 @@ export class KvRouter {
     this.#options.readCopy({ lease, names }, (results) => {
       this.#sent = undefined
       if (results !== undefined) {
-        reads.forEach(({ done }, at) => done(results[at] ?? unanswered))
+        reads.forEach(({ done, get }, at) => {
+          const result = results[at] ?? unanswered
+          if (result._tag !== "Doubtful") done(result)
+          else if (get.allowsStale === true) done(result.result)
+          else this.#pass(get, done)
+        })
       } else {
         // The copy has refused the lease, or has failed. A newer lease may have arrived meanwhile.
         if (this.#lease === lease) this.#lease = undefined

@@ -75,7 +75,8 @@ const start = () => {
         Layer.succeedContext(own),
         Layer.succeed(Trust.Trust, {
           standing: SubscriptionRef.get(standing),
-          changes: SubscriptionRef.changes(standing)
+          changes: SubscriptionRef.changes(standing),
+          unheard: new Set<string>()
         }),
         Layer.succeed(
           Clock.Clock,

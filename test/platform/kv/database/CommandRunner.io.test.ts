@@ -379,6 +379,14 @@ it("honors a lease only in time, in its term, with its pass and until the copy i
     const lease = { term: "1-a", pass: "", until: 3000, offset: 0, ...changes }
     return copy.run("readLeased", { at, lease, names: [namespace, "a"] })?.[0]?._tag
   }
+  expect(read(0)).toBe("Doubtful")
+  const { question } = copy.run("readConsistently", {
+    term: "1-a",
+    pass: "",
+    now: 0,
+    reads: [{ _tag: "List", namespace, prefix: "", limit: 1 }]
+  })
+  copy.run("confirm", question!)
   expect([read(2999), read(2999, { offset: 2001 })]).toEqual(["Found", "Missing"])
   expect(() => read(3000)).toThrow("stale")
   expect(() => read(0, { term: "0-a" })).toThrow("stale")
