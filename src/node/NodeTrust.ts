@@ -143,14 +143,17 @@ const make = Effect.gen(function*() {
   return { standing: SubscriptionRef.get(standing), changes: SubscriptionRef.changes(standing), unheard }
 })
 
-/** Saves the member list as soon as the node gains its first peer or loses its last, so that it knows after a crash
- * whether it was alone. */
+/** Beyond this, one peer more or less decides no majority. */
+const countedPeers = 15
+
+/** Saves the member list as soon as the number of peers changes, so that the node knows after a crash whether it was
+ * alone, and whether the peers that it finds again are a majority. */
 const saveMembers = Effect.gen(function*() {
   const member = yield* Membership
   const { views } = yield* ClusterManager
   const { changes } = yield* Trust.Trust
-  const hasPeers = Stream.changes(Stream.map(views, (view) => CatalogPeers.others(view).length > 0))
-  const triggers = Stream.merge(Stream.drop(hasPeers, 1), Stream.drop(changes, 1))
+  const peers = Stream.changes(Stream.map(views, (view) => Math.min(countedPeers, CatalogPeers.others(view).length)))
+  const triggers = Stream.merge(Stream.drop(peers, 1), Stream.drop(changes, 1))
   yield* Background.fork("peer tracking", Stream.runForEach(triggers, () => SavedMembers.save(member)))
 })
 
