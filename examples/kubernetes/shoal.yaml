@@ -46,28 +46,24 @@ spec:
       targetPort: public-tls
 ---
 apiVersion: apps/v1
-kind: Deployment
+kind: StatefulSet
 metadata:
   name: shoal
+  labels:
+    storage: persistent
 spec:
+  serviceName: shoal-nodes
+  # After a stop of all pods, none must wait for another to be ready.
+  podManagementPolicy: Parallel
   replicas: 3
   selector:
     matchLabels:
       app: shoal
-      # Distinguishes these pods from those of the next release, which share the same Services.
-      turn: first
-  # Start each new pod before stopping an old one. A pod is ready once it holds its share of the code.
   minReadySeconds: 5
-  strategy:
-    type: RollingUpdate
-    rollingUpdate:
-      maxSurge: 1
-      maxUnavailable: 0
   template:
     metadata:
       labels:
         app: shoal
-        turn: first
     spec:
       # An upper bound; a pod exits as soon as it is done. It allows for 600 s to hand over code,
       # 2 s to notify peers, SHOAL_LINGER, the longest function timeout (30 s by default) for calls
@@ -79,6 +75,8 @@ spec:
         runAsUser: 1000
         runAsGroup: 1000
         fsGroup: 1000
+        # Otherwise, each start would make the private files in /data readable by the group.
+        fsGroupChangePolicy: OnRootMismatch
         seccompProfile:
           type: RuntimeDefault
       topologySpreadConstraints:
@@ -164,11 +162,17 @@ spec:
             - name: tmp
               mountPath: /tmp
       volumes:
-        # Deleted with the pod. A terminating pod first hands its code over to the pods that remain.
-        - name: data
-          emptyDir: {}
         - name: tmp
           emptyDir: {}
+  # Each node keeps its functions and data when its pod stops.
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 10Gi
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget

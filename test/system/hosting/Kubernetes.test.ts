@@ -47,7 +47,7 @@ const pod = async (): Promise<Pod & { readonly env: ReadonlyArray<Variable> }> =
   const resources: ReadonlyArray<
     { readonly kind: string; readonly spec: { readonly template: { readonly spec: Pod } } }
   > = JSON.parse(await python("-c", toJson, file))
-  const deployment = resources.find(({ kind }) => kind === "Deployment")
+  const deployment = resources.find(({ kind }) => kind === "StatefulSet")
   assert.isDefined(deployment)
   const { spec } = deployment.spec.template
   return { ...spec, env: spec.containers.flatMap(({ env }) => env) }
@@ -66,9 +66,8 @@ describe("examples/kubernetes", () => {
 
   it("produces a valid second Deployment for an upgrade and grants the required permissions", async () => {
     const toJson = "import json, sys, yaml; print(json.dumps(list(yaml.safe_load_all(open(sys.argv[1])))))"
-    const own = JSON.parse(await python("-c", toJson, file)).find(({ kind }: { readonly kind: string }) =>
-      kind === "Deployment"
-    )
+    const [own] = JSON.parse(await python("-c", toJson, Path.join(file, "../deployment.yaml")))
+    assert.deepStrictEqual(own.spec.template.spec.containers, (await pod()).containers)
     assert.isTrue(Objects.hasTurnLabel(own))
     const installed = { version: "0.2.0", entry: "registry.example.org/shoal:1" }
     const entry = { id: "0".repeat(16), replaces: "a", name: "a.b", installed }

@@ -141,7 +141,7 @@ const make = (own: LaunchEnv.Options, place: PodContext): Infrastructure["Servic
       const image = yield* LaunchEnv.imageOf({ installed }, ownImage, "--infrastructure kubernetes")
       if (!Objects.hasTurnLabel(deployment)) {
         return yield* refuse(
-          `the Deployment ${deployment.metadata.name} needs the label "turn" in its selector and pod template, as in examples/kubernetes/shoal.yaml`
+          `the Deployment ${deployment.metadata.name} needs the label "turn" in its selector and pod template, as in examples/kubernetes/deployment.yaml`
         )
       }
       const next = yield* api.deployment(Objects.other(deployment.metadata.name))
@@ -216,7 +216,7 @@ const parts = (place: PodContext) => {
     const name = Objects.deploymentOf(pod)
     const deployment = name === undefined ? undefined : yield* api.deployment(name)
     return deployment === undefined
-      ? yield* refuse(`the pod ${place.pod} is not managed by a Deployment`)
+      ? yield* refuse(`the pod ${place.pod} is not managed by a Deployment: use --infrastructure in-place`)
       : { pod, deployment }
   })
   /** Scales down by one, preferring to terminate `pod`. If this is the last pod of a Deployment that Shoal created,

@@ -44,9 +44,7 @@ describe("a cluster on Kubernetes that finds a newer release", () => {
       machine.run("sh", "-euc", `cd '${Installed.root}'; export KUBECONFIG='${folder}/admin.conf'; ${commands}`)
     await waitUntil("its node", async () => (await sh("kubectl get nodes")).includes(" Ready "))
     const key = await Trial.newKey(machine)
-    await sh(
-      `kubectl create secret generic shoal --from-literal=key='${key}'; kubectl apply -f examples/kubernetes/shoal.yaml`
-    )
+    await sh(`kubectl create secret generic shoal --from-literal=key='${key}'`)
     await sh(Trial.documented("operations/upgrade-drivers.md", "kubectl apply -f examples/kubernetes/releases.yaml"))
     await sh(`kubectl set env deployment/shoal ${Trial.quick}`)
     await sh("kubectl rollout status deployment/shoal")
