@@ -39,7 +39,6 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
   const successor: InPlace.Successor = {}
   const running = Effect.gen(function*() {
     const manages = ServiceManager.variables(process.env)
-    const isSeen = isWatched()
     const sockets = yield* inheritedSockets(config)
     const { program } = config
     if (config.releases !== undefined && config.release !== program.version) return yield* releaseFlagConflict(config)
@@ -65,7 +64,6 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       launched,
       crashed: resumed.crashed,
       manager: manages,
-      isWatched: launched === undefined ? isSeen : launched.isInPlace === true,
       successor
     })
     const manager = yield* ServiceManager.make(process.env, process.pid)
@@ -158,13 +156,6 @@ const releaseFlagConflict = ({ release }: NodeConfig) =>
     reason: "configuration",
     message:
       `--release ${release}: cannot be combined with --releases, because automatic upgrades require each node to advertise its Shoal version; to label this node, use --tag KEY=VALUE`
-  })
-
-const isWatched = (): boolean =>
-  ServiceManager.isSupervised(process.env, {
-    pid: process.pid,
-    ppid: process.ppid,
-    isTerminal: process.stdout.isTTY
   })
 
 const decodeRefusal = Schema.decodeOption(Schema.fromJsonString(Schema.Struct({ message: Schema.String })))

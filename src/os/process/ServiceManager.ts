@@ -72,15 +72,6 @@ export const variables = (env: Env): Env =>
     )
   )
 
-/** Checks whether a service manager, container runtime or terminal would react to this process exiting. */
-export const isSupervised = (env: Env, { isTerminal, pid, ppid }: {
-  readonly pid: number
-  readonly ppid: number
-  readonly isTerminal: boolean
-}): boolean =>
-  isTerminal || pid === 1 || ppid === 1 || env["NOTIFY_SOCKET"] !== undefined ||
-  env["SYSTEMD_EXEC_PID"] === String(pid)
-
 export interface Manager {
   /** Sends a `NAME=value` notification; see sd_notify(3). */
   readonly say: (state: string) => void

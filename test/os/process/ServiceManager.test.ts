@@ -33,20 +33,3 @@ describe("ServiceManager.sockets", () => {
     assert.strictEqual(ServiceManager.sockets(env("http:public:public"), 5, both)._tag, "Unclear")
   })
 })
-
-describe("ServiceManager.isWatching", () => {
-  const own = { pid: 500, ppid: 400, isTerminal: false }
-
-  it("detects systemd, containers and terminals", () => {
-    for (const one of [{ pid: 1 }, { ppid: 1 }, { isTerminal: true }]) {
-      assert.isTrue(ServiceManager.isSupervised({}, { ...own, ...one }))
-    }
-    for (const env of [{ NOTIFY_SOCKET: "/run/notify" }, { SYSTEMD_EXEC_PID: "500" }]) {
-      assert.isTrue(ServiceManager.isSupervised(env, own))
-    }
-  })
-
-  it("does not mistake a script's child process for a systemd service", () => {
-    assert.isFalse(ServiceManager.isSupervised({ SYSTEMD_EXEC_PID: "400", INVOCATION_ID: "a" }, own))
-  })
-})

@@ -63,6 +63,7 @@ export class Trial {
     readonly args?: ReadonlyArray<string>
   }): Promise<Trial> {
     const { args = [], perSecond, size } = options
+    const driver = args.some((each) => each.startsWith("--infrastructure")) ? [] : ["--infrastructure=processes"]
     const folder = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-releases-"))
     const entry = await Package.install(folder, "1.0.0")
     const source = Path.join(folder, "releases")
@@ -70,7 +71,7 @@ export class Trial {
     const cluster = await LocalCluster.start(size, {
       entry,
       host: restartHost,
-      args: [`--releases=${source}`, ...quick, ...args]
+      args: [`--releases=${source}`, ...quick, ...driver, ...args]
     })
     try {
       const [first] = cluster.alive

@@ -63,7 +63,7 @@ beforeAll(async () => {
     entry: await Package.install(folder, "1.0.0"),
     host: restartHost,
     realFailover: true,
-    args: ["--isolation=required", `--releases=${releases}`, ...quick]
+    args: ["--isolation=required", `--releases=${releases}`, "--infrastructure=processes", ...quick]
   })
   entries = cluster.alive
 })

@@ -1,7 +1,7 @@
 /** An upgrade driver that restarts the node in the same process, keeping its listening sockets open.
  *
- * This driver is used when the node runs under a service manager, as a container's main process, or in a terminal. In
- * those cases, a replacement started as a child process could not keep running after the node exits. */
+ * This is the default, because a service manager, a container or a terminal would stop a replacement that was started as
+ * a child process when the node exits. */
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
 import * as Fs from "node:fs"

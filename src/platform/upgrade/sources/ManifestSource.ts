@@ -7,6 +7,7 @@ import type { List } from "./Candidate.ts"
 import * as Http from "./Http.ts"
 import type { Network } from "./Network.ts"
 import { malformed } from "./Package.ts"
+import * as PlainHttp from "./PlainHttp.ts"
 import * as ReleaseList from "./ReleaseList.ts"
 
 const maxBytes = 4 * 1024 * 1024
@@ -37,9 +38,12 @@ const locate = Effect.fnUntraced(function*(
     : configured
 })
 
-export const make = (url: string, network: Network): List => {
+export const make = (url: string, network: Network, isSigned = false): List => {
+  const check = (address: string) =>
+    isSigned ? Effect.void : PlainHttp.requireSecure(address, "use HTTPS, or sign the releases and pass --release-key")
   const ask = Http.makeCachingClient()
   return Effect.gen(function*() {
+    yield* check(url)
     const response = yield* Effect.flatMap(
       ask({ url, network, maxBytes, within: "30 seconds" }),
       (response) =>
@@ -48,6 +52,7 @@ export const make = (url: string, network: Network): List => {
           "configure the server to allow anonymous access from this machine, and sign releases to prevent tampering"
         )
     )
+    yield* check(response.url)
     const releases = yield* Effect.fromResult(
       Result.mapError(read(response.bytes, url), (why) => malformed(`${Http.redactUrl(url)} ${why}`))
     )

@@ -19,6 +19,7 @@ import * as Network from "./Network.ts"
 import * as NpmConfig from "./NpmConfig.ts"
 import * as NpmPackage from "./NpmPackage.ts"
 import * as Package from "./Package.ts"
+import * as PlainHttp from "./PlainHttp.ts"
 
 /** Large enough for the metadata of a package with many versions. */
 const maxBytes = 32 * 1024 * 1024
@@ -126,6 +127,7 @@ export const make = (name: string, environment: NpmConfig.Environment): List => 
       })
     }
     const url = `${NpmConfig.withoutLogin(registry)}${name.replace("/", "%2f")}`
+    yield* PlainHttp.requireSecure(url, "use an https:// registry in .npmrc, or a signed release.json")
     const request = requestFor(config, url, access)
     const headers = {
       accept: "application/vnd.npm.install-v1+json, application/json;q=0.8",

@@ -73,7 +73,7 @@ interface Form {
 
 const npmPackageOf = (source: string): string | undefined => /^npm:(.+)$/i.exec(source)?.[1]
 
-const formOf = ({ environment = process.env, source }: Settings): Form => {
+const formOf = ({ environment = process.env, key, source }: Settings): Form => {
   const npm = npmPackageOf(source)
   if (npm !== undefined) return { name: `npm:${npm}`, isRemote: true, list: NpmSource.make(npm, environment) }
   const oci = OciSource.parse(source)
@@ -88,7 +88,7 @@ const formOf = ({ environment = process.env, source }: Settings): Form => {
     return {
       name: Http.redactUrl(source),
       isRemote: true,
-      list: ManifestSource.make(source, Network.read(environment))
+      list: ManifestSource.make(source, Network.read(environment), key !== undefined)
     }
   }
   const path = Path.resolve(source)

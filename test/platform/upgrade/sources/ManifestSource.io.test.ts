@@ -40,6 +40,20 @@ describe("a release.json source", () => {
       assert.strictEqual(server.asked.length, before)
     }))
 
+  it.live("refuses an unsigned list over plain HTTP from another machine, without asking for it", () =>
+    Effect.gen(function*() {
+      const { root, server } = yield* started
+      const address = "http://releases.test/release.json"
+      const environment = { HTTP_PROXY: server.origin }
+      const plain = yield* Sources.of(address, root, { environment })
+      assert.match((yield* Effect.flip(plain.newest("1.0.0"))).message, /use HTTPS, or sign/)
+      assert.isEmpty(server.asked)
+
+      const key = "MCowBQYDK2VwAyEAKloYNyveWrR4PDSI1TxKsRrKtzFJcrG+Spf5CY86GMM="
+      yield* Effect.ignore((yield* Sources.of(address, root, { environment, key })).newest("1.0.0"))
+      assert.isNotEmpty(server.asked)
+    }))
+
   it.live("revalidates the list by ETag", () =>
     Effect.gen(function*() {
       const { entry, list, server, source } = yield* started
