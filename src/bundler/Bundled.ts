@@ -6,7 +6,7 @@ import type { Problem } from "./Diagnostic.ts"
 import type { Neighbors } from "./Neighbors.ts"
 import type { Procfile } from "./Procfile.ts"
 import type { HandlerType, Routing } from "./Routing.ts"
-import type { Explanation } from "./site/Decisions.ts"
+import type { Decision } from "./site/Decisions.ts"
 import type { Choices } from "./workerd/Config.ts"
 import type { Settings as WorkerdSettings } from "./workerd/Project.ts"
 
@@ -39,7 +39,12 @@ export interface Plan {
   readonly environment?: string | undefined
   /** Describes each store of a Worker on workerd. */
   readonly stores?: ReadonlyArray<string>
-  readonly public?: Explanation & { readonly directory: string; readonly files: ReadonlyArray<string> }
+  readonly public?: {
+    readonly directory: string
+    readonly files: ReadonlyArray<string>
+    /** Why each of the other files is withheld. */
+    readonly decisions: ReadonlyArray<Decision>
+  }
 }
 
 export interface Options {
@@ -80,8 +85,6 @@ export interface Options {
     readonly private?: ReadonlyArray<string> | undefined
   } | undefined
   readonly routing?: Routing | undefined
-  /** The function's domains in canonical form, which tell a site's own URLs from those of other sites. */
-  readonly domains?: ReadonlyArray<string> | undefined
   /** Makes a Node.js function open the inspector on this port, with source maps that name the local files. */
   readonly inspectPort?: number | undefined
   /** Compiles a Cloudflare project for workerd. */
@@ -121,8 +124,6 @@ export interface Bundled {
   readonly overridesEntry?: boolean
   /** Why the project's start script cannot run, if the entry file was packed in its place. */
   readonly scriptProblem?: string
-  /** Describes an access check that a static site does not run. It stops a deploy that would make the site public. */
-  readonly accessProblem?: string | undefined
   /** The function options that refer to the packed files. */
   readonly options?: Pick<FunctionOptions, "hashedAssets" | "staticDirectory" | "workerd">
   /** The cluster settings that a Worker on workerd requires. */

@@ -207,6 +207,10 @@ export const siteIn = (output: string, owner?: string): Site | undefined => {
   return { kind: "site", output, project: owner ?? project, isSpa }
 }
 
+/** Returns the directory that has the settings for a site's host. They lie beside a directory named `public`. */
+export const ownerOf = ({ output, project }: Pick<Site, "output" | "project">): string =>
+  output === project && Path.basename(output) === "public" ? Path.dirname(output) : project
+
 /** Whether a file is the source of an HTTP server or handler, which must not be published. */
 export const isServerSource = (file: string): boolean =>
   /\.(?:[mc]?[jt]s|py|go|rb|php)$/.test(file) && ServerSource.resemblesServer(TextFile.readSync(file) ?? "")

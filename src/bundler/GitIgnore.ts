@@ -1,4 +1,4 @@
-/** Checks paths against `.gitignore` files. It does not need Git, or even a repository. */
+/** Checks paths against the files in the format of `.gitignore`. It does not need Git, or even a repository. */
 import ignore from "ignore"
 import { existsSync } from "node:fs"
 import * as Path from "node:path"
@@ -10,24 +10,25 @@ type Rules = (path: string) => boolean | undefined
 
 /** Git would take indentation and braces literally, but existing projects have their build directory chosen by them. */
 const loosen = (line: string): ReadonlyArray<string> => {
-  const rule = line.trim().replace(/\\$/, "\\ ")
+  const rule = line.trim().replace(/\\$/, "\\ ").replace(/^\.\//, "/")
   const [, start, choices, end] = /^([^{]*)\{([^{},]*,[^{}]*)\}(.*)$/.exec(rule) ?? []
   return choices?.split(",").map((choice) => `${start}${choice}${end}`) ?? [rule]
 }
 
-const rulesIn = (folder: string): ReadonlyArray<Rules> => {
-  const file = Path.join(folder, ".gitignore")
+const rulesIn = (folder: string, fileName: string): ReadonlyArray<Rules> => {
+  const file = Path.join(folder, fileName)
   if (!FileTree.isFile(file)) return []
 
   // A comment in another encoding must not void the rules.
   const text = TextFile.decodeLossy(FileTree.read(file))
-  const rules = ignore({ ignorecase: false }).add(text.split("\n").flatMap(loosen))
+  const ignorecase = fileName !== ".gitignore"
+  const rules = ignore({ ignorecase }).add(text.normalize().split(/[\r\n]/).flatMap(loosen))
   const byDepth = new Map<number, typeof rules>()
   return [(path) => {
-    const name = FileTree.relativeTo(folder, path)
+    const name = FileTree.relativeTo(folder, path).normalize()
     // The caller has decided the directories above, which another file may have exempted.
     const depth = name.split("/").length - 1
-    const own = byDepth.get(depth) ?? ignore({ ignorecase: false, allowRelativePaths: true }).add(rules)
+    const own = byDepth.get(depth) ?? ignore({ ignorecase, allowRelativePaths: true }).add(rules)
       .add(Array.from({ length: depth }, (_, at) => `!/${"*/".repeat(at + 1)}`))
     byDepth.set(depth, own)
 
@@ -36,24 +37,26 @@ const rulesIn = (folder: string): ReadonlyArray<Rules> => {
   }]
 }
 
-/** Returns a function that finds the outermost ignored path that is or contains `path`, below `root`. */
-export const make = (): (path: string, root?: string) => string | undefined => {
+/** Returns a function that finds the outermost ignored path that is or contains `path`, below `root`. No file above
+ * `top` is read. */
+export const make = (fileName = ".gitignore", top?: string): (path: string, root?: string) => string | undefined => {
+  const isTop = (path: string): boolean =>
+    path === top || Path.dirname(path) === path || existsSync(Path.join(path, ".git"))
   const rules = new Map<string, ReadonlyArray<Rules>>()
   const found = new Map<string, string | undefined>()
   const rulesFor = (folder: string): ReadonlyArray<Rules> => {
-    const all = rules.get(folder) ?? [...isTop(folder) ? [] : rulesFor(Path.dirname(folder)), ...rulesIn(folder)]
+    const all = rules.get(folder) ??
+      [...isTop(folder) ? [] : rulesFor(Path.dirname(folder)), ...rulesIn(folder, fileName)]
     rules.set(folder, all)
     return all
   }
   const find = (path: string, root?: string): string | undefined => {
-    if (found.has(path) || path === root || isTop(path)) return found.get(path)
     const folder = Path.dirname(path)
+    if (found.has(path) || path === root || rulesFor(folder).length === 0 || isTop(path)) return found.get(path)
     const isMatch = () => rulesFor(folder).flatMap((test) => test(path) ?? []).at(-1) === true
     return found.set(path, find(folder, root) ?? (isMatch() ? path : undefined)).get(path)
   }
   return find
 }
-
-const isTop = (path: string): boolean => Path.dirname(path) === path || existsSync(Path.join(path, ".git"))
 
 export const isIgnored = (path: string): boolean => make()(path) !== undefined

@@ -5,6 +5,7 @@ import * as Path from "node:path"
 import type { Launch } from "../contract/Launch.ts"
 import * as Publication from "../contract/Publication.ts"
 import * as Scripts from "../contract/Scripts.ts"
+import * as SiteIndex from "../contract/SiteIndex.ts"
 import * as AssetPack from "./AssetPack.ts"
 import type { Bundled, Generated, Options } from "./Bundled.ts"
 import type { Compiler } from "./Compiler.ts"
@@ -21,10 +22,12 @@ import * as ProcessApp from "./ProcessApp.ts"
 import * as ProjectFiles from "./ProjectFiles.ts"
 import * as Requirements from "./Requirements.ts"
 import type { Decision } from "./site/Decisions.ts"
-import * as Decisions from "./site/Decisions.ts"
+import * as GeneratedFiles from "./site/GeneratedFiles.ts"
+import * as Guards from "./site/Guards.ts"
+import * as IgnoreRules from "./site/IgnoreRules.ts"
 import * as PublicTree from "./site/PublicTree.ts"
+import * as ServerCheck from "./site/ServerCheck.ts"
 import * as Site from "./site/Site.ts"
-import * as SiteBackend from "./site/SiteBackend.ts"
 import * as VirtualEnv from "./VirtualEnv.ts"
 import * as WorkerBundle from "./WorkerBundle.ts"
 
@@ -77,19 +80,24 @@ const describeTree = (tree: FileTree.FileTree, assets: AssetPack.AssetPack) => {
   return { code: new Uint8Array(0), assets, inputs, warnings: [], notices }
 }
 
-export const packSite = (build: Frameworks.Site, options: Options): Bundled => {
-  const { isSpa, output, project } = build
+export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: Options): Bundled => {
   const candidates = PublicTree.make(output, project, options)
   const { tree } = candidates
-  const backend = SiteBackend.separate(build, candidates, options)
-  for (const { path } of backend.decisions.filter(Decisions.withholds)) tree.remove(Path.join(output, path))
-  const entry = Path.join(output, "index.html")
-  const site = Site.pack(output, tree.list(output), {
-    directory: options.directory ?? project,
-    rules: options.routing ?? {}
-  }, (published) => candidates.record(published, backend.decisions))
+  const paths = tree.list(output).map(({ path }) => path)
+  const notices = candidates.check(paths)
+  Guards.check(candidates, { project: Frameworks.ownerOf({ output, project }), paths })
+  const advice = "A static site runs none of that code. To run handlers beside it, declare their routes, as " +
+    `\`shoal init\` does. To run a server, ${Frameworks.suggestCommand(output)}`
+  const code = ServerCheck.check(candidates, { paths, isBuilt: output !== project }, advice)
+  for (const { path } of code) tree.remove(Path.join(output, path))
+
+  const declared = { directory: options.directory ?? project, rules: options.routing ?? {} }
+  const site = Site.pack(output, tree.list(output), declared, candidates.record)
+  const files = site.assets.listing.map(({ path }) => path)
+  GeneratedFiles.check(candidates, { paths: files, hasCode: false })
+
   const described = describeTree(tree, site.assets)
-  described.notices.push(...site.notices, ...output === project ? IgnoredFiles.describe(tree, output) : [])
+  described.notices.push(...site.notices, ...notices, ...ServerCheck.describe(output, code))
   const programs = tree.sources.filter((file) => Path.dirname(file) === output && /\.(?:py|go|rb|php)$/.test(file))
   if (programs.length > 0) {
     described.notices.push(
@@ -97,24 +105,16 @@ export const packSite = (build: Frameworks.Site, options: Options): Bundled => {
         `To run a server instead, set "command" in function.json`
     )
   }
-  described.notices.push(...candidates.notices, ...backend.notices)
 
-  const files = site.assets.listing.map(({ path }) => path)
   const hidden = [...site.hidden].map((path): Decision => ({ path, rule: "protected" }))
-  const explanation = Decisions.explain(
-    files,
-    [...candidates.omitted, ...backend.decisions, ...hidden],
-    candidates.base
-  )
   return {
     ...described,
     runtime: "static",
-    accessProblem: backend.accessProblem,
     reason: `${displayPath(output)} has an index.html and no server`,
     name: Entry.nameOf(project),
-    plan: { public: { directory: displayPath(output), files, ...explanation } },
+    plan: { public: { directory: displayPath(output), files, decisions: [...candidates.omitted, ...code, ...hidden] } },
     style: isSpa ? "spa" : undefined,
-    entry
+    entry: Path.join(output, "index.html")
   }
 }
 
@@ -168,37 +168,38 @@ const addStatic = (tree: FileTree.FileTree, files: string, { cwd, ...options }: 
   if (!FileTree.isInside(boundary, files) || (holdsApp && options.visibility?.public === undefined)) {
     throw fileError(files, `cannot be the "static" directory: choose a subdirectory that holds only public files`)
   }
-  const withheld: Array<string> = []
-  const skip = (path: string): boolean => {
-    const isExcluded = tree.isExcluded(path)
-    if (isExcluded) withheld.push(FileTree.relativeTo(Fs.realpathSync(files), path))
-    return isExcluded
-  }
-  if (!holdsApp) tree.addAll(files, { boundary, skip })
-  if (options.visibility === undefined) {
-    tree.add(...PublicTree.recordFile(cwd, { root: FileTree.relativeTo(boundary, files), withheld }))
+  if (!holdsApp) tree.addAll(files, { boundary })
+  const hasRules = options.visibility !== undefined ||
+    options.excluded?.some((path) => FileTree.isInside(files, path)) === true
+  if (!hasRules && !withholdsAny(tree, files)) {
+    tree.add(...PublicTree.recordFile(cwd, { root: FileTree.relativeTo(boundary, files), withheld: [] }))
     return { served: files }
   }
-  const candidates = PublicTree.make(files, boundary, options)
-  const sources = PublicTree.sourcesOf(candidates, files)
-  const content = { paths: [...sources.keys()], unlisted: candidates.unlisted, isBuilt: false }
-  const decisions = holdsApp
-    ? SiteBackend.findIn(files, content, options).filter(({ path }) => !candidates.isNamed(path))
-    : []
-  const code = decisions.filter(Decisions.withholds).map(({ path }) => path)
-  for (const path of code) sources.delete(path)
-  const listCode = (): string => listPaths(code.map((path) => Path.join(files, path)), Publication.maxListed)
-  const notices = code.length === 0 ? candidates.notices : [
-    ...candidates.notices,
-    `these files are not public, because the server uses them: ${listCode()}. ` +
-    `To publish one, add its exact path to "public" in function.json`
-  ]
-  for (const [path, source] of PublicTree.copiesOf(candidates, cwd, sources, decisions)) tree.add(path, source)
 
+  const visibility = { root: files, ...options.visibility }
+  const candidates = PublicTree.make(files, boundary, { ...options, directory: options.directory ?? cwd, visibility })
+  const sources = PublicTree.sourcesOf(candidates)
+  const paths = [...sources.keys()]
+  const notices = candidates.check(paths)
+  const code = holdsApp ? ServerCheck.check(candidates, { paths, isBuilt: false }) : []
+  for (const { path } of code) sources.delete(path)
   const published = [...sources.keys()]
-  const explanation = Decisions.explain(published, [...candidates.omitted, ...decisions], candidates.base)
-  const plan = { public: { directory: displayPath(files), files: published, ...explanation } }
-  return { served: sources.size > 0 ? Path.join(cwd, Publication.directory) : undefined, notices, plan }
+  GeneratedFiles.check(candidates, { paths: published, hasCode: true })
+  for (const [path, source] of PublicTree.copiesOf(cwd, sources, candidates.record(published))) tree.add(path, source)
+
+  return {
+    served: sources.size > 0 ? Path.join(cwd, Publication.directory) : undefined,
+    notices: [...notices, ...ServerCheck.describe(files, code)],
+    plan: { public: { directory: displayPath(files), files: published, decisions: [...candidates.omitted, ...code] } }
+  }
+}
+
+/** Whether the deploy excludes a file that the gateway would serve from a directory, or Git or a platform ignores one. */
+const withholdsAny = (tree: FileTree.FileTree, directory: string): boolean => {
+  const findIgnored = IgnoreRules.make(directory)
+  return Fs.readdirSync(directory, { recursive: true, encoding: "utf8" })
+    .filter((path) => SiteIndex.isPublic(`/${path}`) && !path.includes("node_modules"))
+    .some((path) => tree.isExcluded(Path.join(directory, path)) || findIgnored(path) !== undefined)
 }
 
 /** Like `addServed`, for a project that declares its handlers. */

@@ -19,14 +19,22 @@ export const Publication = Schema.Struct({
   root: Schema.String,
   /** The files and directories in it that are not public. */
   withheld: Schema.Array(Schema.String),
-  /** The files among them that only a guess withholds. */
-  guessed: Schema.optionalKey(Schema.Array(Schema.String)),
+  /** Identifies each rule that keeps files from visitors. Another version's files may be served only if it has them all. */
+  rules: Schema.optionalKey(Schema.Array(Schema.String)),
   /** The prefix of the paths under `public` and `private`, if the next comparison may ask for those lists. */
   base: Schema.optionalKey(Schema.String),
   /** Set on workerd, if `public` lists the files. */
   isListed: Schema.optionalKey(Schema.Boolean)
 })
 export type Publication = typeof Publication.Type
+
+/** Returns the line of `.gitignore` that matches one path. */
+export const ruleFor = (path: string): string => `/${path.replace(/[*[\]\\]/g, "\\$&")}`
+
+export const withholds = ({ withheld }: Pick<Publication, "withheld">): (path: string) => boolean => {
+  const paths = new Set(withheld.map((path) => path.normalize()))
+  return (path) => ancestorsOf(path.normalize()).some((each) => paths.has(each))
+}
 
 /** Lists a slash-separated path and the directories above it. */
 export const ancestorsOf = (path: string): ReadonlyArray<string> =>

@@ -26,11 +26,14 @@ const single =
 /** Headers that describe a file, and would be wrong on an error or a redirect. */
 const descriptive = /^(?:cache-control|expires|content-(?:disposition|encoding|type))$/i
 
+/** A line without a colon is meant as a path, so the headers below it must not be added to the previous path. */
+const pathLine = /^(?:[/*]|https?:\/\/|[^!:]*$)/i
+
 const parseChange = (text: string): Result.Result<Change, string> => {
   if (text.length > SitePattern.maxLineLength) return Result.fail("the line is too long")
   const [, removed, name = removed, value] = /^(?:!\s*([\w-]+)|([\w-]+)\s*:(.*))$/s.exec(text) ?? []
   if (name === undefined) return Result.fail(`expected a path that starts with /, or "Name: value"`)
-  if (/^basic-auth$/i.test(name)) return Result.fail("password protection is not supported, so these pages are public")
+  if (/^basic-auth$/i.test(name)) return Result.fail("password protection is not supported")
   if (reserved.test(name)) return Result.fail(`${name} cannot be changed`)
   return /^[\t -~]*$/.test(value ?? "")
     ? Result.succeed([name, value?.trim()])
@@ -44,8 +47,7 @@ export const parse = (
   const headers = new SitePattern.Table<Block>()
   let changes: Array<Change> | undefined
   const read = (line: number, each: string): string | undefined => {
-    // A line without a colon is meant as a path, so the headers below it must not be added to the previous path.
-    if (/^(?:[/*]|https?:\/\/|[^!:]*$)/i.test(each)) {
+    if (pathLine.test(each)) {
       const pattern = SitePattern.parse(each.slice(0, SitePattern.maxLineLength), extensions)
       changes = []
       return Result.isFailure(pattern) ? pattern.failure : headers.add({ line, pattern: pattern.success, changes })
@@ -62,6 +64,17 @@ export const parse = (
     return message === undefined ? [] : [{ line, message }]
   })
   return { headers, problems }
+}
+
+/** Lists the paths that have a password, which no node asks for. */
+export const findPasswords = (text: string): ReadonlyArray<string> => {
+  const paths: Array<string> = []
+  let path = "/*"
+  for (const [, line] of SitePattern.linesOf(text)) {
+    if (pathLine.test(line)) path = line
+    else if (/^basic-auth\s*:/i.test(line)) paths.push(path)
+  }
+  return paths
 }
 
 /** Applies the rules for `path` to a flat list of header names and values. */

@@ -72,6 +72,15 @@ export const find = (files: Files, path: string | undefined): string | undefined
   return [`${path}.html`, `${path.replace(/\/$/, "")}/index.html`].find((each) => files.has(each))
 }
 
+/** Lists the paths at which a file's content is served. A rule for any of them covers the file. */
+export const urlsOf = (file: string): ReadonlyArray<string> => {
+  const original = file.replace(/(?<=\w)\.(?:gz|br|zst)$/, "")
+  const page = original.replace(/\.html$/, "")
+  const directory = original.replace(/\/index\.html$/, "")
+  const shorter = directory === original ? [] : [directory || "/", `${directory}/`]
+  return [...new Set([file, original, page, ...shorter])]
+}
+
 export const encodePath = (path: string): string => path.toWellFormed().replace(/[^/]+/g, encodeURIComponent)
 
 const applyRules = ({ files, settings }: Site, path: string, url: string): Resolution | undefined => {

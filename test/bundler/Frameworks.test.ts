@@ -97,12 +97,11 @@ describe("Frameworks", () => {
       assert.strictEqual((yield* Bundler.bundle(node)).runtime, "process")
       const flask = yield* shop({ ...page, "app.py": "from flask import Flask", ".venv/bin/gunicorn": "" })
       assert.match(
-        (yield* Bundler.bundle(flask)).notices?.join() ?? "",
-        /app\.py is the source of a server, so it was not published.* add a Procfile .*"web: gunicorn app:app --bind/
+        (yield* Effect.flip(Bundler.bundle(flask))).message,
+        /has server code.*app\.py.* add a Procfile .*"web: gunicorn app:app --bind/s
       )
       const site = yield* shop({ ...page, "app.js": "history.listen(draw)", "preview.py": "import http.server" })
-      assert.deepStrictEqual(Project.pathsOf(yield* Bundler.bundle(site)), ["app.js", "index.html"])
-      assert.include(Project.pathsOf(yield* Bundler.bundle(site, { runtime: "static" })), "preview.py")
+      assert.include((yield* Effect.flip(Bundler.bundle(site))).message, `"public": ["*.html","app.js"]`)
     }).pipe(Effect.scoped))
 
   it.live("finds the output of any site generator, or names the directory to deploy", () =>

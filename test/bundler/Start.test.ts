@@ -231,9 +231,13 @@ describe("Start", () => {
       )
       assert.strictEqual(yield* published({ "bundle.js": browserify }), "static bundle.js")
       assert.strictEqual(yield* published({ "app.js": browserify }, "app.js"), "static app.js")
-      assert.strictEqual(yield* published({ "index.php": "<?php echo 1;", "inc/db.php": "<?php" }), "static")
-      assert.strictEqual(yield* published({ "app.py": "import flask", "config.py": "KEY = 1" }), "static")
-      assert.strictEqual(yield* published({ "dev.js": server, "api.js": handler }, "dev.js"), "static")
+      for (
+        const mixed of [
+          published({ "index.php": "<?php echo 1;", "inc/db.php": "<?php" }),
+          published({ "app.py": "import flask", "config.py": "KEY = 1" }),
+          published({ "dev.js": server, "api.js": handler }, "dev.js")
+        ]
+      ) assert.include((yield* Effect.flip(mixed)).message, `"public": ["*.html"]`)
     }).pipe(Effect.scoped))
 
   it.live("deploys a site whose start script only previews it", () =>

@@ -92,6 +92,9 @@ export const make = (options: Options): Pages => {
       const location = SiteRedirects.withQuery(target.startsWith("/") ? base + target : target, url.search)
       return finish(new Response(null, { status, headers: { location } }))
     }
+    /** Finds a URL of a file at which a route overrides it. */
+    const guardOf = (file: string | undefined): string | undefined =>
+      file && SiteIndex.urlsOf(file).map(SiteIndex.encodePath).find((each) => find(each)?.overridesFiles === true)
     const applyRules = (isForced: boolean): Promise<unknown> | undefined => {
       // Netlify applies no rule to its own paths.
       if (isFaithful && path.startsWith("/.netlify/")) return undefined
@@ -105,6 +108,9 @@ export const make = (options: Options): Pages => {
         }
         const file = isRead ? SiteIndex.find(files, SiteIndex.pathOf(target)) : undefined
         const route = file === undefined && rule.status === 200 ? find(target) : undefined
+        // With a placeholder, the visitor chooses the file.
+        const guard = target === rule.target ? undefined : guardOf(file)
+        if (guard !== undefined) return redirect(guard, 307)
         if (file !== undefined || route !== undefined) return file ? send(file, rule.status) : finish(route?.run())
         if (rule.status !== 200) return finish(new Response(null, { status: rule.status }))
       }
@@ -125,14 +131,14 @@ export const make = (options: Options): Pages => {
       const response = withHeaders(new Response(null, { status: 204 }), shared, path, false)
       if (response instanceof Response && response.headers.has(allowOrigin)) return chooseOrigin(response, request)
     }
-    // Files match the decoded path, so `/admin%2Fa` would get past a check of `/admin/*`.
-    if (isRead && path !== url.pathname && SiteIndex.find(files, path) !== undefined) {
-      const canonical = SiteIndex.encodePath(path)
-      const skipsCheck = isForwarded
-        ? hasNeedlessEscape(url.pathname)
-        : route?.overridesFiles !== true && find(canonical)?.overridesFiles === true
-      if (skipsCheck) return redirect(canonical, 307)
+    // Files match the decoded path and a shorter one, so `/admin%2Fa` and `/admin.html` would get past a check.
+    const file = isRead ? SiteIndex.find(files, path) : undefined
+    if (file !== undefined && isForwarded && hasNeedlessEscape(url.pathname)) {
+      return redirect(SiteIndex.encodePath(path), 307)
     }
+    const guard = route?.overridesFiles === true ? undefined : guardOf(file)
+    if (guard !== undefined) return redirect(guard, 307)
+
     const isExact = files.has(path.endsWith("/") ? `${path}index.html` : path)
     const isFile = isExact || (/[*+]$/.test(route?.path ?? "*") && SiteIndex.find(files, path) !== undefined)
     // A route for every path would leave a single-page app no pages.

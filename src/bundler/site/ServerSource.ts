@@ -52,16 +52,12 @@ const serverPackage = anyOf(
 const isServerModule = (name: string): boolean => isBuiltin(name) || serverPackage.test(name)
 
 /** Lists what a script appears to import, without parsing it. */
-export const specifiersIn = (text: string): ReadonlyArray<string> =>
+const specifiersIn = (text: string): ReadonlyArray<string> =>
   Array.from(text.matchAll(/\b(?:from|import|require)[\s(]*["'`]([^"'`\n]{1,500})["'`]/g), ([, name = ""]) => name)
 
 /** A function that answers through the response object of Node.js or Express. */
 const responder =
   /\(\s*_?req(?:uest)?\b[^(),]{0,80},\s*(res|response)\b[^]{0,4000}?\b\1\.(?:json|send|status|end|writeHead)\([^)]/
-
-/** Whether a script has the signature of a handler or a server, as opposed to needing a polyfill for Node.js. */
-export const answersRequests = (text: string): boolean =>
-  handler.test(text) || responder.test(text) || startsServer(text)
 
 const libraryLength = 256 * 1024
 const conditional = /^(?:IfStatement|TryStatement|SwitchCase|ConditionalExpression|LogicalExpression)$/

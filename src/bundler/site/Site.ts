@@ -1,5 +1,7 @@
 /** Packs a static site. Its `_redirects` and `_headers` files are checked, and stored as settings instead of as pages. */
+import * as Result from "effect/Result"
 import * as Path from "node:path"
+import * as SiteHeaders from "../../contract/SiteHeaders.ts"
 import * as SiteIndex from "../../contract/SiteIndex.ts"
 import * as SitePattern from "../../contract/SitePattern.ts"
 import * as SiteRedirects from "../../contract/SiteRedirects.ts"
@@ -80,18 +82,51 @@ const checkRedirects = (
       : []
   })
 
-/** Returns a test for the files that the ignored lines of `_redirects` were meant to hide, under any of their URLs. */
-const isProtectedBy = (text: string, problems: ReadonlyArray<SitePattern.Problem>) => {
-  const ignored = new Set(problems.map(({ line }) => line))
+const coversAny = (patterns: ReadonlyArray<SitePattern.Pattern>): (path: string) => boolean => {
   const table = new SitePattern.Table()
-  for (const [line, each] of SitePattern.linesOf(text)) {
-    const pattern = ignored.has(line) ? SiteRedirects.protectedBy(each) : undefined
-    if (pattern !== undefined) table.add({ line, pattern })
+  for (const [line, pattern] of patterns.entries()) table.add({ line, pattern })
+  return (path) => SiteIndex.urlsOf(`/${path}`.normalize()).some((url) => table.match(url).length > 0)
+}
+
+/** Returns a test for the files that a rule refuses at one URL, but that are served at another. */
+const isPartlyRefused = (site: SiteIndex.Site): (path: string) => boolean => {
+  const refusals = site.settings?.redirects.rules.filter(({ isForced, status }) => isForced && status >= 400) ?? []
+  const isCovered = coversAny(refusals.map(({ pattern }) => pattern))
+  const targets = new Set(
+    site.settings?.redirects.rules.map(({ target }) => SiteIndex.find(site.files, SiteIndex.pathOf(target)))
+  )
+  return (path) => {
+    const file = `/${path}`.normalize()
+    if (refusals.length === 0 || targets.has(file) || !isCovered(path)) return false
+    const statuses = SiteIndex.urlsOf(file).map((path) => {
+      const request = { path, url: SiteIndex.encodePath(path), hasSlash: true, acceptsHtml: true, spa: false }
+      const found = SiteIndex.resolve(site, request)
+      return found._tag === "File" ? found.status : 0
+    })
+    return statuses.includes(200) && statuses.some((status) => status >= 400)
   }
-  return (path: string): boolean => {
-    const url = `/${path}`.normalize()
-    return [url, url.replace(/(?:(?<=\/)index)?\.html$/, "")].some((each) => table.match(each).length > 0)
-  }
+}
+
+/** Throws if headers put a password on one of the `paths`, or without those, on anything. */
+export const refusePasswords = (file: string, headers: string, paths?: ReadonlyArray<string>): void => {
+  const lost = SiteHeaders.findPasswords(headers).filter((text) => {
+    const pattern = SitePattern.parse(text)
+    return paths === undefined || Result.isFailure(pattern) || paths.some(coversAny([pattern.success]))
+  })
+  if (lost.length === 0) return
+  throw fileError(
+    file,
+    `protects ${lost.slice(0, 5).join(", ")} with Basic-Auth, which Shoal does not support. Check the password in a ` +
+      `handler${paths === undefined ? "" : `, or list those files under "private" in function.json`}. ` +
+      `To make them public, remove the header`
+  )
+}
+
+/** Rules that cannot be read may protect files, so they fail the deploy. Only a comment may be in another encoding. */
+export const decodeRules = (file: string, bytes: Uint8Array): string => {
+  const text = TextFile.decodeLossy(bytes)
+  if (SitePattern.linesOf(text).every(([, line]) => !line.includes("\0") && !line.includes("\ufffd"))) return text
+  throw fileError(file, "is not UTF-8 text: save it as UTF-8")
 }
 
 const describe = (file: string, problems: ReadonlyArray<SitePattern.Problem>): ReadonlyArray<string> => [
@@ -179,15 +214,24 @@ export const checkRules = ({ isRouted, output, own, paths }: Content, { director
     ...report("redirects", redirects),
     ...report("headers", settings.problems.headers)
   ]
-  const hidden = new Set(paths.filter(isProtectedBy(texts.redirects, redirects)))
+  const ignored = new Set(redirects.map(({ line }) => line))
+  const guards = SitePattern.linesOf(texts.redirects).flatMap(([line, text]) => {
+    const pattern = SiteRedirects.protectedBy(text)
+    return pattern === undefined ? [] : [{ pattern, isIgnored: ignored.has(line) }]
+  })
+  const tests = [
+    coversAny(guards.filter(({ isIgnored }) => isIgnored).map(({ pattern }) => pattern)),
+    isPartlyRefused({ files, settings })
+  ]
+  const hidden = new Set(paths.filter((path) => tests.some((isProtected) => isProtected(path))))
   if (hidden.size > 0) {
     const where = added.redirects.length === 0 ? ` in ${displayPath(redirectsFile)}` : ""
     notices.push(
-      `these files were not published, because an ignored rule${where} protects them: ` +
+      `these files were not published, because a rule${where} protects them: ` +
         `${listPaths([...hidden].map((path) => Path.join(output, path)))}. To make them public, remove the rule`
     )
   }
-  return { texts, hidden, notices }
+  return { texts, hidden, notices, guards: guards.map(({ pattern }) => pattern.text) }
 }
 
 /** Packs the files of the directory `output`. Also returns warnings, as complete sentences. */
@@ -201,31 +245,30 @@ export const pack = (
   readonly hidden: ReadonlySet<string>
   readonly notices: ReadonlyArray<string>
 } => {
-  const notices: Array<string> = []
   const redirectsFile = Path.join(output, "_redirects")
   const headersFile = Path.join(output, "_headers")
   const read = (path: string): string => {
     const input = inputs.find((each) => each.path === Path.basename(path))
     if (input === undefined) return ""
     const file = PackedFile.make(input)
-    const isTooLarge = file.size > maxRulesBytes
-    const text = isTooLarge ? undefined : PackedFile.open(file, (read) => TextFile.decode(read(0, file.size)))
-    if (text !== undefined && !text.includes("\0")) return text
-    notices.push(`${displayPath(path)} is ignored: ${isTooLarge ? "it is larger than 8 MiB" : "save it as UTF-8 text"}`)
-    return ""
+    if (file.size > maxRulesBytes) throw fileError(path, "is larger than 8 MiB: remove some of its rules")
+    return PackedFile.open(file, (read) => decodeRules(path, read(0, file.size)))
   }
   const own = { redirects: read(redirectsFile), headers: read(headersFile) }
   const pages = inputs.filter(({ path }) => path !== "_redirects" && path !== "_headers")
   const content = { output, own, paths: pages.map(({ path }) => path), isRouted: () => false }
-  const { hidden, texts, ...checked } = checkRules(content, declared)
-  notices.push(...checked.notices)
+  const { guards, hidden, notices, texts } = checkRules(content, declared)
   const published = pages.filter(({ path }) => !hidden.has(path))
+  const paths = published.map(({ path }) => path)
+  refusePasswords(headersFile, own.headers, paths)
+  refusePasswords(Path.join(declared.directory, "function.json"), Routing.headerLines(declared.rules).join("\n"), paths)
+  const publication = record?.(paths, [...guards, ...SiteHeaders.findPasswords(texts.headers)])
   const assets = AssetPack.pack({
     source: output,
     entry: published.some(({ path }) => path === "index.html") ? "index.html" : SiteIndex.settingsFile,
     files: [...published, {
       path: SiteIndex.settingsFile,
-      bytes: Buffer.from(JSON.stringify({ ...texts, ...record?.(published.map(({ path }) => path)) })),
+      bytes: Buffer.from(JSON.stringify({ ...texts, ...publication })),
       executable: false
     }]
   })

@@ -1,5 +1,6 @@
-/** Applies `public` and `private` in `function.json` to a published directory, for every runtime. */
+/** Applies `public` and `private` in `function.json`, and the project's ignore files, to a published directory. */
 import ignore from "ignore"
+import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Publication from "../../contract/Publication.ts"
@@ -8,14 +9,22 @@ import { fileError, listPaths } from "../Diagnostic.ts"
 import * as FileTree from "../FileTree.ts"
 import * as Neighbors from "../Neighbors.ts"
 import type { Decision } from "./Decisions.ts"
+import * as IgnoreRules from "./IgnoreRules.ts"
 
 /** Paths are relative to the published directory. */
 export interface Visibility {
   /** Returns whether the lists leave out a path, and adds it to `omitted` if so. */
   readonly omits: (path: string, isDirectory: boolean) => boolean
   readonly omitted: ReadonlyArray<Decision>
-  /** Whether `public` has the exact name of a path, which overrides the detection of server code. */
+  /** Whether `public` has the exact path, or `files` has it or its directory. That overrides any other evidence. */
   readonly isNamed: (path: string) => boolean
+  readonly hasList: boolean
+  /** Whether `private` matches a file, given its absolute path. */
+  readonly isPrivate: (file: string) => boolean
+  /** Returns the rule for `private` that would match such a file. */
+  readonly ruleFor: (file: string) => string
+  /** See `Publication.rules`. */
+  readonly rules: ReadonlyArray<string>
   /** The published directory as the lists spell it. It is empty, or ends with a slash. */
   readonly base: string
   /** Returns warnings. Throws if a misspelled rule would leave one of the paths public. */
@@ -28,7 +37,8 @@ export const isInternal = (path: string): boolean =>
 /** Wildcards do not match a leading dot. */
 const undotted = (path: string): string => path.replaceAll(".well-known", "\u00b7well-known")
 
-const matches = (glob: string, path: string): boolean => {
+/** Whether a glob under `public` matches a file, or anything in a directory, whose path ends with a slash. */
+export const matches = (glob: string, path: string): boolean => {
   const start = glob.replace(/[*?[{(!+@].*/s, "")
   return path.endsWith("/")
     ? start.startsWith(path) || (start !== glob && path.startsWith(start))
@@ -60,19 +70,33 @@ const findMisspelled = (
   })
 }
 
-const describeOmitted = (output: string, omitted: ReadonlyArray<Decision>): ReadonlyArray<string> =>
-  Object.entries({ unlisted: `add it to "public"`, private: `remove its rule from "private"` }).flatMap(
-    ([rule, remedy]) => {
-      const paths = omitted.filter((each) => each.rule === rule).map(({ path }) => Path.join(output, path))
-      const names = listPaths(paths, Publication.maxListed)
-      return paths.length === 0
-        ? []
-        : `these files are not public: ${names}. To publish one, ${remedy} in function.json`
-    }
+const describeOmitted = (output: string, omitted: ReadonlyArray<Decision>): ReadonlyArray<string> => {
+  const remedies = new Map([
+    ["unlisted", `add it to "public"`],
+    ["private", `remove its rule from "private"`],
+    ["ignored", `list it under "files"`]
+  ])
+  return [...remedies].flatMap(([rule, remedy]) =>
+    [...Map.groupBy(omitted.filter((each) => each.rule === rule), ({ because }) => because)].map(([by, group]) => {
+      const names = listPaths(group.map(({ path }) => Path.join(output, path)), Publication.maxListed)
+      const cause = by === undefined ? "" : `, because ${by} ignores them`
+      return `these files are not public${cause}: ${names}. To publish one, ${remedy} in function.json`
+    })
   )
+}
+
+/** Identifies the rules of `function.json` that withhold files. The order of `private` matters only with exceptions. */
+const rulesOf = ({ directory = "", excluded = [], visibility }: Options): ReadonlyArray<string> => {
+  const lines = visibility?.private ?? []
+  return [
+    ...visibility?.public === undefined ? [] : [`public ${visibility.public.toSorted().join("\n")}`],
+    ...lines.some((line) => line.startsWith("!")) ? [lines.join("\n")] : lines,
+    ...excluded.map((path) => `!${FileTree.relativeTo(directory, path)}`)
+  ].map((rule) => hash("sha256", rule).slice(0, 16))
+}
 
 export const make = (output: string, options: Options): Visibility => {
-  const { directory = output, visibility } = options
+  const { directory = output, files = [], visibility } = options
   const globs = visibility?.public?.map((glob) => Path.posix.join(".", glob).normalize())
   const lines = visibility?.private?.map((line) => line.normalize().replace(/^\.\//, "/")) ?? []
   const rules = ignore().add(lines)
@@ -81,18 +105,21 @@ export const make = (output: string, options: Options): Visibility => {
   const root = Path.join(declared, Path.relative(Fs.realpathSync(declared), output))
   const nameOf = (path: string): string => FileTree.relativeTo(directory, Path.join(root, path)).normalize()
 
+  const innerOf = (name: string): string => name.replace(/^(?:\.{0,2}\/)+/, "")
   const testRules = (file: string) => {
     const name = nameOf(FileTree.relativeTo(output, file)) + (FileTree.isDirectory(file) ? "/" : "")
-    const inner = name.replace(/^(?:\.{0,2}\/)+/, "")
+    const inner = innerOf(name)
     return inner === "" ? { ignored: false, unignored: false } : rules.test(inner)
   }
+  /** Lists the files in the directory that a symlink or a compressed copy stands for. */
+  const originalsOf = (file: string): ReadonlyArray<string> =>
+    [...new Set([file, file.replace(/(?<=\w)\.(?:gz|br|zst)$/, "")])].filter((each) => Fs.existsSync(each))
+      .map((each) => Fs.realpathSync.native(each))
+      .filter((real) => real !== file && real !== output && FileTree.isInside(output, real))
   /** A symlink or a compressed copy is as private as its original, unless a rule makes an exception for it. */
   const isPrivate = (file: string): boolean => {
     const { ignored, unignored } = testRules(file)
-    if (ignored || unignored) return ignored
-    return [...new Set([file, file.replace(/(?<=\w)\.(?:gz|br|zst)$/, "")])].filter((each) => Fs.existsSync(each))
-      .map((each) => Fs.realpathSync.native(each))
-      .some((real) => real !== file && FileTree.isInside(output, real) && testRules(real).ignored)
+    return ignored || (!unignored && originalsOf(file).some((real) => testRules(real).ignored))
   }
 
   const functions = new Set(
@@ -102,20 +129,39 @@ export const make = (output: string, options: Options): Visibility => {
     functions.size > 0 && Publication.ancestorsOf(path).some((each) => functions.has(each)) &&
     globs?.some((glob) => `${glob}/`.startsWith(`${nameOf(path)}/`)) !== true
 
+  const listed = files.flatMap((each) => Fs.existsSync(each) ? each : Fs.globSync(each))
+    .filter((each) => each !== output && FileTree.isInside(output, each))
+    .map((each) => FileTree.relativeTo(output, each))
+  const isNamed = (path: string): boolean =>
+    globs?.includes(nameOf(path)) === true || listed.some((each) => `${path}/`.startsWith(`${each}/`))
+
+  const findIgnored = IgnoreRules.make(output)
+  /** A glob such as `**` is not meant for ignored files, but one that starts in an ignored directory is. */
+  const whoIgnores = (path: string, name: string): string | undefined => {
+    const match = findIgnored(path)
+    if (match === undefined || isNamed(path) || listed.some((each) => each.startsWith(`${path}/`))) return undefined
+    const isAskedFor = globs?.some((glob) => glob.startsWith(`${nameOf(match.root)}/`) && matches(glob, name))
+    return isAskedFor === true ? undefined : match.by
+  }
+
+  const decide = (path: string, isDirectory: boolean): Decision | undefined => {
+    if (isOthers(path)) return { path, rule: "server" }
+    if (lines.length > 0 && isPrivate(Path.join(output, path))) return { path, rule: "private" }
+    if (/^_(?:redirects|headers)$/.test(path)) return undefined
+
+    const name = nameOf(path) + (isDirectory ? "/" : "")
+    if (globs?.some((glob) => matches(glob, name)) === false) return { path, rule: "unlisted" }
+    const because = whoIgnores(path, name) ?? originalsOf(Path.join(output, path)).values()
+      .map((real) => FileTree.relativeTo(output, real))
+      .map((real) => isNamed(path) ? undefined : whoIgnores(real, nameOf(real) + (isDirectory ? "/" : "")))
+      .find((by) => by !== undefined)
+    return because === undefined ? undefined : { path, rule: "ignored", because }
+  }
   const omitted: Array<Decision> = []
   const omits = (path: string, isDirectory: boolean): boolean => {
-    if (isOthers(path)) {
-      omitted.push({ path, rule: "server" })
-      return true
-    }
-
-    if ((globs ?? visibility?.private) === undefined) return false
-    const name = nameOf(path) + (isDirectory ? "/" : "")
-    const isListed = /^_(?:redirects|headers)$/.test(path) || globs?.some((glob) => matches(glob, name)) !== false
-    const isHidden = isPrivate(Path.join(output, path))
-    if (isListed && !isHidden) return false
-    omitted.push({ path, rule: isHidden ? "private" : "unlisted" })
-    return true
+    const decision = decide(path, isDirectory)
+    if (decision !== undefined) omitted.push(decision)
+    return decision !== undefined
   }
 
   const check = (paths: ReadonlyArray<string>): ReadonlyArray<string> => {
@@ -135,5 +181,15 @@ export const make = (output: string, options: Options): Visibility => {
   }
 
   const base = nameOf("") && `${nameOf("")}/`
-  return { omits, omitted, base, check, isNamed: (path) => globs?.includes(nameOf(path)) === true }
+  return {
+    omits,
+    omitted,
+    base,
+    check,
+    isNamed,
+    hasList: globs !== undefined,
+    isPrivate,
+    ruleFor: (file) => Publication.ruleFor(innerOf(nameOf(FileTree.relativeTo(output, file)))),
+    rules: rulesOf(options)
+  }
 }

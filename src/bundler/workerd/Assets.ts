@@ -4,12 +4,16 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Publication from "../../contract/Publication.ts"
 import type * as Bundled from "../Bundled.ts"
+import * as Code from "../Code.ts"
 import { displayPath, listPaths } from "../Diagnostic.ts"
 import * as FileTree from "../FileTree.ts"
+import * as Frameworks from "../Frameworks.ts"
 import * as Packages from "../Packages.ts"
 import type { Decision } from "../site/Decisions.ts"
-import * as Decisions from "../site/Decisions.ts"
-import * as SiteBackend from "../site/SiteBackend.ts"
+import * as GeneratedFiles from "../site/GeneratedFiles.ts"
+import * as PublicTree from "../site/PublicTree.ts"
+import * as ServerSource from "../site/ServerSource.ts"
+import * as SiteLinks from "../site/SiteLinks.ts"
 import * as Visibility from "../site/Visibility.ts"
 
 /** The layout of the manifest. An entry has a hash of the file's path, and then the key of its content. */
@@ -24,7 +28,7 @@ export interface Index {
   readonly files: Readonly<Record<string, { readonly filePath: string }>>
 }
 
-export interface Options extends Pick<Bundled.Options, "domains" | "envFiles" | "neighbors" | "visibility"> {
+export interface Options extends Pick<Bundled.Options, "envFiles" | "files" | "neighbors" | "visibility"> {
   readonly site: string
   readonly project: string
   /** The Worker's entry file, unless it is a Pages project. */
@@ -92,31 +96,45 @@ const listOthers = (output: string, visible: ReadonlySet<string>, parent = ""): 
     return FileTree.isDirectory(Path.join(output, path)) ? listOthers(output, visible, `${path}/`) : []
   })
 
+/** A Worker cannot open files, so its bundle shows exactly which ones it uses. A page may load some of them too. */
 const findCode = (output: string, paths: ReadonlyArray<string>, options: Options): ReadonlyArray<Decision> => {
   const { main, modules, project, site } = options
+  // Wrangler does not list the modules of a `_worker.js`.
+  const entries = ["_worker.js", "_worker.js/index.js"].map((path) => Path.join(output, path)).filter(FileTree.isFile)
   // A Worker may import a page or a data file from a directory that is meant to be public.
-  const holdsEntry = FileTree.isInside(site, main ?? "") || Fs.existsSync(Path.join(site, "_worker.js"))
+  const holdsEntry = FileTree.isInside(site, main ?? "") || entries.length > 0
   if (!FileTree.isInside(output, project) && !holdsEntry) return []
-  const code = modules.map((file) => FileTree.relativeTo(output, file))
-  return SiteBackend.findBundled(output, { paths, code }, options).map((each) =>
-    Decisions.withholds(each) && Path.join(site, each.path) === main ? { ...each, rule: "server" } : each
+
+  const files = PublicTree.filesOf(output, paths)
+  const bundled = new Set(
+    [...modules, ...Code.reachedFrom(entries).flatMap(({ data, file }) => [file, ...data])]
+      .filter((file) => FileTree.isInside(output, file) && FileTree.isFile(file))
+      .map((file) => FileTree.relativeTo(output, file))
   )
+  const rendered = [...bundled].filter(ServerSource.isScript).map(files.read)
+  const { named } = SiteLinks.find(files, { isServer: (path) => bundled.has(path), rendered })
+  return paths.filter((path) => bundled.has(path) && !named.has(path) && !SiteLinks.isWebAsset(path))
+    .map((path) => ({ path, rule: Path.join(site, path) === main ? "server" : "imported" }))
 }
 
 /** Withholds credentials, the Worker's own code, and the files that `public` and `private` leave out. */
 export const select = (index: Index, options: Options): Selection => {
-  const { neighbors, project, site, visibility } = options
+  const { project, site, visibility } = options
   const output = Fs.realpathSync(site)
-  const lists = Visibility.make(output, { directory: project, neighbors, visibility: { ...visibility, root: site } })
+  const lists = Visibility.make(output, { ...options, directory: project, visibility: { ...visibility, root: site } })
   const all = Object.values(index.files).map(({ filePath }) => filePath).sort()
   const credentials = new Set(all.filter((path) => isPrivate(path, options)))
   const listed = all.filter((path) => !credentials.has(path) && !lists.omits(path, false))
   for (const path of listed) checkLink(Path.join(site, path), options)
 
-  const inferred = SiteBackend.withServerBuild(output, listed, findCode(output, listed, options))
+  const built = Frameworks.serverFilesIn(output, listed).map((path): Decision => ({ path, rule: "server" }))
+  const inferred = [
+    ...new Map([...findCode(output, listed, options), ...built].map((each) => [each.path, each])).values()
+  ]
     .filter(({ path }) => !lists.isNamed(path))
-  const code = new Set(inferred.filter(Decisions.withholds).map(({ path }) => path))
+  const code = new Set(inferred.map(({ path }) => path))
   const files = listed.filter((path) => !code.has(path))
+  GeneratedFiles.check({ ...lists, output }, { paths: files, hasCode: true })
   const decisions = [...credentials].map((path): Decision => ({ path, rule: "credentials" })).concat(
     lists.omitted,
     inferred
@@ -134,14 +152,13 @@ export const select = (index: Index, options: Options): Selection => {
   ]
   return {
     ...restrict(index, new Set(files), site),
-    plan: { directory: displayPath(site), files, ...Decisions.explain(files, decisions, lists.base) },
+    plan: { directory: displayPath(site), files, decisions },
     record: {
       root: FileTree.relativeTo(Packages.workspaceOf(project) ?? project, output),
       // Wrangler's index lacks the files in `.assetsignore`.
       withheld: listOthers(output, new Set(files.flatMap(Publication.ancestorsOf))),
       base: lists.base,
-      isListed: visibility?.public !== undefined,
-      ...Decisions.toRecord(decisions, lists.base)
+      isListed: visibility?.public !== undefined
     },
     notices: notices.filter((notice) => notice !== false)
   }

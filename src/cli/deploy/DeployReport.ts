@@ -91,7 +91,7 @@ const warnAboutDatabases = (
 const genericNames = ["src", "dist", "build", "lib"]
 
 /** Warns about settings that often have unintended effects. */
-const advise = Effect.fnUntraced(function*(bundle: Subject, { env, limits }: Settings) {
+const advise = Effect.fnUntraced(function*(bundle: Subject, { limits }: Settings) {
   const { domains, hasDefaultName, name, style } = bundle
   if (hasDefaultName === true && genericNames.includes(name)) {
     yield* warn(
@@ -109,12 +109,6 @@ const advise = Effect.fnUntraced(function*(bundle: Subject, { env, limits }: Set
   if ((style === "framework" || style === "spa") && domains.length === 0) {
     yield* (yield* Session).printError(
       `hint: ${name} is only served under /function/${name}/, where its absolute links will break. Pass --domain HOST\n`
-    )
-  }
-  if (style === "server" && domains.length === 0 && env["NODE_ENV"] === undefined) {
-    yield* (yield* Session).printError(
-      `hint: ${name} does not have NODE_ENV set, so its framework may send stack traces to clients. ` +
-        "Pass --env NODE_ENV=production, or --domain, which sets it for you\n"
     )
   }
 })
@@ -167,13 +161,7 @@ export const formatPlan = ({ bytes, domains, env, files, name, public: site }: R
     ...[...groups].map(([path, group]) =>
       `${size(group.reduce((sum, file) => sum + file.bytes, 0)).padStart(10)}  ${Table.clean(path)}`
     ),
-    ...site?.decisions?.map((each) => Table.clean(Decisions.describe(each))) ?? [],
-    ...site?.explicit === undefined
-      ? []
-      : [
-        "to make this selection explicit, add to function.json:",
-        Table.clean(`  "public": ${JSON.stringify(site.explicit)}`)
-      ],
+    ...site?.decisions.map((each) => Table.clean(Decisions.describe(each))) ?? [],
     ...(env.length === 0 ? [] : [`variables: ${env.join(", ")}`]),
     ...(domains.length === 0 ? [] : [`domains: ${domains.join(", ")}`]),
     `would deploy ${name} (${contentSize}); nothing was changed`

@@ -8,6 +8,7 @@ import * as Path from "node:path"
 import * as Entry from "../../bundler/Entry.ts"
 import * as FileTree from "../../bundler/FileTree.ts"
 import * as Routing from "../../bundler/Routing.ts"
+import * as Site from "../../bundler/site/Site.ts"
 import * as Manifest from "../../contract/Manifest.ts"
 import * as SiteHeaders from "../../contract/SiteHeaders.ts"
 import * as SiteRedirects from "../../contract/SiteRedirects.ts"
@@ -94,6 +95,8 @@ export class Draft {
   attempts = 1
   /** The region that the platform would provide, even if the project names none. */
   defaultRegion: string | undefined
+  /** Whether the deploy leaves a file out, so that the translation does too. */
+  omits: (path: string) => boolean = () => false
   readonly #claims = new Set<string>()
 
   constructor(directory: string, ledger: Ledger, stage: string | undefined) {
@@ -121,15 +124,15 @@ export class Draft {
   glob(pattern: string): ReadonlyArray<string> {
     const exclude = (path: string): boolean => Path.basename(path) === "node_modules"
     return Fs.globSync(pattern, { cwd: this.directory, exclude }).map((path) => path.replaceAll(Path.sep, "/"))
-      .filter((path) => FileTree.isFile(this.path(path))).sort()
+      .filter((path) => FileTree.isFile(this.path(path)) && !this.omits(path)).sort()
   }
 
   /** Finds a module of the project by its path, which may lack the extension. */
   findModule(...parts: ReadonlyArray<string>): string | undefined {
     const found = Entry.resolveSource(this.path(...parts))
-    return found !== undefined && FileTree.isInside(this.directory, Fs.realpathSync(found))
-      ? FileTree.relativeTo(this.directory, found)
-      : undefined
+    if (found === undefined || !FileTree.isInside(this.directory, Fs.realpathSync(found))) return undefined
+    const path = FileTree.relativeTo(this.directory, found)
+    return this.omits(path) ? undefined : path
   }
 
   /** Like `findModule`, but takes the source of a module that has not been built, such as `src/a.ts` for `dist/a.js`. */
@@ -272,7 +275,8 @@ export class Draft {
 
   /** Reads the rules of a file in the format of `.gitignore`, if it exists. */
   readRules(file: string): ReadonlyArray<string> {
-    const text = FileTree.isFile(this.path(file)) ? Config.readText(this.path(file)) : ""
+    const path = this.path(file)
+    const text = FileTree.isFile(path) ? Site.decodeRules(path, FileTree.read(path)) : ""
     return text.split(/[\r\n]+/).filter((line) => !/^(?:#|\s*$)/.test(line)).flatMap(expandBraces)
   }
 

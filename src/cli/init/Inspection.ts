@@ -184,8 +184,6 @@ export const inspect = (draft: Draft, reach: Reach): void => {
     if (isWorker) inspectBindings(draft, module)
     const indirect = [...isWorker ? globalsOf(module) : [], ...computesNames ? text.match(variableName) ?? [] : []]
     for (const name of [...variablesOf(text), ...indirect]) variables.add(name)
-    // Express reads this variable to decide whether clients see stack traces.
-    if (packages.includes("express")) variables.add("NODE_ENV")
     if (packages.some((name) => /^@?aws-sdk\b/.test(name))) {
       variables.add("AWS_REGION")
       if (isLambda) draft.note("broken", FileTree.relativeTo(draft.directory, file), roleNote)
@@ -216,10 +214,8 @@ export const inspect = (draft: Draft, reach: Reach): void => {
       `Shoal installs no packages, so run \`npm install${[...names].join("")}\` in its directory`
     )
   }
-  const isProduction = draft.routes.some(({ type }) => type === "vercel" || type === "google")
-  const provided = { NODE_ENV: isProduction ? "production" : undefined, AWS_REGION: draft.defaultRegion }
-  for (const [name, value] of Object.entries(provided)) {
-    if (value !== undefined && variables.has(name) && !draft.variables.has(name)) draft.variables.add("", name, value)
+  if (draft.defaultRegion !== undefined && variables.has("AWS_REGION") && !draft.variables.has("AWS_REGION")) {
+    draft.variables.add("", "AWS_REGION", draft.defaultRegion)
   }
   const unset = [...variables].filter((name) =>
     !draft.variables.has(name) && !draft.variables.explained.has(name) && !/^(?:NODE_ENV|PORT|ASSETS)$/.test(name)

@@ -150,7 +150,7 @@ const checkTargets = (draft: Draft, source: string, lines: ReadonlyArray<string>
 const checkRuleFiles = (draft: Draft, base: string): void => {
   const folders = new Set([base, draft.fields.static ?? base, "public", "static"])
   for (const path of [...folders].flatMap((folder) => draft.glob(Path.posix.join(folder, "_{redirects,headers}")))) {
-    const lines = SitePattern.linesOf(Config.readText(draft.path(path))).map(([, line]) => line)
+    const lines = SitePattern.linesOf(Config.readLoosely(draft.path(path))).map(([, line]) => line)
     if (lines.some((line) => /\s(?:role|cookie)=|^basic-auth\s*:/i.test(line))) {
       draft.block(`${path} restricts access by a role, a cookie or a password, which is not supported`)
     } else if (Path.dirname(path) === base && draft.fields.static !== base) {

@@ -24,6 +24,7 @@ import * as Sam from "./Sam.ts"
 import * as ServerCode from "./ServerCode.ts"
 import * as Serverless from "./Serverless.ts"
 import { Ledger } from "./Setting.ts"
+import * as SiteList from "./SiteList.ts"
 import * as Vercel from "./Vercel.ts"
 import * as Workerd from "./Workerd.ts"
 import * as Wrangler from "./Wrangler.ts"
@@ -77,7 +78,15 @@ const addProcfile = (draft: Draft): void => {
 }
 
 /** Adds what follows from the handlers' code. `suffix` is added to the names of the draft's secrets. */
-const complete = (draft: Draft, platform: Platforms.Found, reach: Inspection.Reach, suffix: string): void => {
+const complete = (
+  draft: Draft,
+  platform: Platforms.Found,
+  { listsSite, reach, suffix }: {
+    readonly reach: Inspection.Reach
+    readonly suffix: string
+    readonly listsSite: boolean
+  }
+): void => {
   const { id, marker } = platform
   if (!is(Manifest.FunctionName)(draft.fields.name)) draft.fields.name = undefined
   if (draft.fields.workerd === undefined) {
@@ -87,6 +96,7 @@ const complete = (draft: Draft, platform: Platforms.Found, reach: Inspection.Rea
     }
     addProcfile(draft)
   }
+  if (listsSite) SiteList.add(draft, reach)
   PlatformLimits.apply(draft, platform)
   const { length } = draft.notes
   Inspection.inspect(draft, reach)
@@ -114,6 +124,9 @@ interface Choices {
   readonly keepsServer?: boolean
   /** The bundle that a deploy would upload without any settings. */
   readonly plain?: Bundled | undefined
+  readonly omits?: Draft["omits"]
+  /** Whether to list the public files of a site that holds server code. Default: true. */
+  readonly listsSite?: boolean
 }
 
 interface Options extends Choices {
@@ -133,6 +146,7 @@ const choose = (directory: string, found: Found, options: Options) => {
     const draft = new Draft(directory, ledger, name)
     draft.site = site
     draft.keepsServer = keepsServer
+    draft.omits = options.omits ?? draft.omits
     const translator = workerd === undefined ? translators[platform.id] : Workerd.translate
     translator(draft, platform.marker, platform === found[0] ? evaluated : undefined)
     ServerCode.report(draft, plain)
@@ -169,7 +183,8 @@ const choose = (directory: string, found: Found, options: Options) => {
   }
   for (const { files, message } of Platforms.findUnsupported(directory)) draft.note("broken", files.join(", "), message)
   const reach = makeReach()
-  complete(draft, platform, reach, "")
+  const { listsSite = true } = options
+  complete(draft, platform, { reach, suffix: "", listsSite })
   const stages = [...draft.stages].filter((name) => name !== draft.stage)
   const environments = new Map(
     stages.slice(0, maxEnvironments).map((name) => [name, translate(platform, name, draft.ledger).draft])
@@ -179,7 +194,7 @@ const choose = (directory: string, found: Found, options: Options) => {
   if (workerd !== undefined) {
     notes.unshift({ level: "todo", source: "function.json", message: Workerd.explain(workerd) })
   }
-  for (const [name, own] of environments) complete(own, platform, reach, Output.suffixOf(name))
+  for (const [name, own] of environments) complete(own, platform, { reach, suffix: Output.suffixOf(name), listsSite })
   const staged = [...environments].flatMap(([name, own]) => own.notes.map((note) => ({ name, note })))
   for (const [line, group] of Map.groupBy(staged, ({ note }) => Notes.lineOf(note))) {
     const names = [...new Set(group.map(({ name }) => name))]

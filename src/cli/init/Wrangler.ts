@@ -2,9 +2,8 @@
 import * as Path from "node:path"
 import * as Entry from "../../bundler/Entry.ts"
 import * as FileTree from "../../bundler/FileTree.ts"
+import * as Frameworks from "../../bundler/Frameworks.ts"
 import * as Platforms from "../../bundler/Platforms.ts"
-import * as Decisions from "../../bundler/site/Decisions.ts"
-import * as SiteBackend from "../../bundler/site/SiteBackend.ts"
 import * as Stores from "../../bundler/workerd/Stores.ts"
 import * as Toolchain from "../../bundler/workerd/Toolchain.ts"
 import * as Secrets from "../../contract/options/Secrets.ts"
@@ -245,16 +244,8 @@ const declareSite = (draft: Draft, file: string, root: Setting): void => {
 
   const paths = draft.glob(`${site}/**`).map((path) => path.slice(site.length + 1))
   if (paths.length === 0 || paths.includes("index.html")) return
-  // The static runtime withholds nothing.
-  const decisions = SiteBackend.findIn(draft.path(site), { paths, unlisted: [], isBuilt: true }, {})
-  if (decisions.some(Decisions.withholds)) return
-  draft.fields.runtime = "static"
-  draft.note(
-    "changed",
-    "function.json",
-    `"runtime" is "static", because ${site} has no index.html. That also publishes any server code that you add ` +
-      `there, so remove the field once the site has a home page`
-  )
+  const entry = Entry.findIn(draft.path(site))
+  if (entry === undefined || !Frameworks.isServerSource(entry)) draft.fields.runtime = "static"
 }
 
 export const open = (draft: Draft, file: string) => {

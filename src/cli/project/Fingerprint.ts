@@ -9,6 +9,7 @@ import * as Fs from "node:fs"
 import { createRequire } from "node:module"
 import * as Path from "node:path"
 import { isInside } from "../../bundler/FileTree.ts"
+import * as Git from "../../bundler/Git.ts"
 import { cacheDirectory } from "../../bundler/HashCache.ts"
 import * as Packages from "../../bundler/Packages.ts"
 import * as JsonText from "../../os/text/JsonText.ts"
@@ -25,7 +26,7 @@ const maxPaths = 50_000
 const coarseStepMs = 2000
 
 const steersImports = /^(?:package\.json|[jt]sconfig.*\.json|.*[.-]lock(?:\.json|\.yaml|b)?)$/
-const appliesBelow = /^(?:\.gitignore|\.nvmrc|\.node-version|pnpm-workspace\.yaml|wrangler\.(?:toml|jsonc?))$/
+const appliesBelow = /^(?:\.\w+ignore|\.nvmrc|\.node-version|pnpm-workspace\.yaml|wrangler\.(?:toml|jsonc?))$/
 /** Wrangler writes to these directories while it bundles. */
 const scratch = /[\\/](?:\.wrangler[\\/](?:tmp|state|cache)|node_modules[\\/]\.(?:cache|mf))$/
 
@@ -82,6 +83,8 @@ const describeLayout = (root: string): { readonly layout: string; readonly files
     }
   }
   for (const directory of Packages.ancestors(root)) visit(directory, directory !== root)
+  // A commit or a rule outside the project can change the files that a site withholds.
+  lines.push(...Git.listIgnored(root)?.filter((path) => !path.includes(".wrangler")) ?? [])
   return { layout: hash("sha256", lines.sort().join()), files: files.sort() }
 }
 

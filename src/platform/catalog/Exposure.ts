@@ -56,7 +56,7 @@ const isUnhashed = (path: string): boolean => HashedAsset.classify(`/${path}`) =
 
 const ask = (problem: string, paths: ReadonlyArray<string>, { base = "" }: Publication.Publication): Comparison => {
   const names = paths.slice(0, Publication.maxListed).map((path) => base + path)
-  const rules = names.map((name) => `/${name.replace(/[*[\]\\]/g, "\\$&")}`)
+  const rules = names.map(Publication.ruleFor)
   const question = [
     `${problem}: ${list(paths)}. Nothing was changed. Add one of these to function.json:`,
     `  "private": ${JSON.stringify(rules)}  to withhold them`,
@@ -74,19 +74,11 @@ const compare = Effect.fnUntraced(function*(bundles: Bundles, { live, next }: Re
   const added = after.paths.filter((path) => !served.has(path))
   const removed = [...served.difference(new Set(after.paths))]
 
-  const guessed = after.record?.guessed?.filter((path) => served.has(path)) ?? []
-  if (after.record !== undefined && guessed.length > 0) {
-    return ask(`${next.name} serves files that seem to belong to its server code`, guessed, after.record)
-  }
-
   // Without a record for the same directory, a withheld file cannot be told from a new one.
   const isKnown = before.record !== undefined && before.record.root === after.record?.root
-  const withheld = new Set(before.record?.withheld)
-  const exposed = added.filter(
-    isKnown ? (path) => Publication.ancestorsOf(path).some((each) => withheld.has(each)) : isUnhashed
-  )
+  const exposed = added.filter(isKnown ? Publication.withholds(before.record ?? { withheld: [] }) : isUnhashed)
 
-  // workerd infers less than the other runtimes, and changing the runtime is no decision to publish anything.
+  // workerd applies fewer rules than the other runtimes, and changing the runtime is no decision to publish anything.
   const leaked = exposed.filter((path) => !Publication.toolFile.test(path))
   if (isKnown && live.options?.workerd === undefined && after.record?.isListed === false && leaked.length > 0) {
     return ask(`on workerd, ${next.name} would publish files that its live version withholds`, leaked, after.record)

@@ -38,15 +38,16 @@ it("warns when a deploy of the output bypasses the lists", async () => {
   expect((await projects.bundle(`${site(["*.csv"], "a.csv")}/dist`)).printed).toContain("do not apply")
 })
 
-it("withholds a server's source that a glob matches", async () => {
-  const bundled = await projects.bundle(projects.write({
-    "function.json": { main: "server.js", static: ".", public: ["*.js"] },
-    "server.js": `require("./keys.js"); require("http").createServer().listen(process.env.PORT)`,
-    "keys.js": "",
-    "page.js": ""
-  }))
-  expect(Object.keys(Project.filesOf(bundled)).filter((path) => path.includes(".shoal-public/"))).toEqual([
-    ".shoal-public/page.js"
-  ])
-  expect(bundled.printed).toContain("keys.js, server.js")
+it("stops for a glob that matches a server's source", async () => {
+  const bundle = (globs: ReadonlyArray<string>) =>
+    projects.bundle(projects.write({
+      "function.json": { main: "server.js", static: ".", public: globs },
+      "server.js":
+        `require("./keys.js"); require("http").createServer((_, res) => res.end('<script src="/page.js">')).listen(process.env.PORT)`,
+      "keys.js": "",
+      "page.js": ""
+    }))
+  expect(await Projects.failure(bundle(["*.js"]))).toContain(`"public": ["page.js"]`)
+  expect(Object.keys(Project.filesOf(await bundle(["page.js"]))).filter((path) => /\.shoal-public\/\w/.test(path)))
+    .toEqual([".shoal-public/page.js"])
 })

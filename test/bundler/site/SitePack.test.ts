@@ -26,7 +26,7 @@ describe("packing a site", () => {
     for (const encoding of ["utf8", "utf16le"] as const) {
       assert.deepStrictEqual(withRules(Buffer.from(`\ufeff${text}`, encoding)).assets.index, index)
     }
-    assert.match(withRules(Buffer.from(text, "latin1")).notices.join(), /_redirects is ignored: save it as UTF-8/)
+    assert.throws(() => withRules(Buffer.from(text, "latin1")), /_redirects is not UTF-8 text/)
   })
 
   it("warns about unsupported lines and missing targets", () => {
@@ -48,11 +48,12 @@ describe("packing a site", () => {
     ["/docs/* /login 401!", ["index.html"]],
     ["/docs /404 404! # drafts", ["index.html"]],
     ["/* /login 403!", []],
+    ["/docs /index.html 404!", ["index.html"]],
     ["/docs/* /index.html 404!", ["docs/index.html", "index.html"]],
     ["/docs/* /login 401", ["docs/index.html", "index.html"]],
     ["/* /blocked 451! Country=de", ["docs/index.html", "index.html"]],
     ["/ /docs 302! Role=user", ["docs/index.html", "index.html"]]
-  ])("withholds only the pages that an ignored rule protects: %j", (rules, published) => {
+  ])("withholds only the pages that a rule cannot protect: %j", (rules, published) => {
     const { assets, notices } = withRules(rules)
     assert.sameMembers(Object.keys(Project.filesOf({ assets })), [".shoal-site.json", ...published])
     assert.strictEqual(/were not published.*docs\/index\.html/.test(notices.join()), published.length < 2)

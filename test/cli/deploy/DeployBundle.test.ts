@@ -88,14 +88,15 @@ describe("A deploy", () => {
     assert.notInclude(printed, "warning")
   })
 
-  it("withholds server code in the static directory of a project with routes", async () => {
-    const { plan } = await bundle({
+  it("stops for server code in the static directory of a project with routes", async () => {
+    const bundled = bundle({
       "function.json": { type: "fetch", static: "dist" },
       "index.js": handler,
-      "dist/_worker.js": handler,
+      "dist/mail.php": "<?php mail()",
+      "dist/index.html": `<script src="app.js"></script>`,
       "dist/app.js": ""
     })
-    assert.deepStrictEqual(plan?.public?.files, ["app.js"])
+    assert.include(await Projects.failure(bundled), `"public": ["dist/*.html","dist/app.js"]`)
   })
 
   it("keeps a route's schedule apart from the one that the flags set", async () => {

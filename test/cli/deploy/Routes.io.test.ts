@@ -395,7 +395,7 @@ describe("A project with routes", () => {
     assert.match(app.printed, /public: 4 files from \S+: 404.html, about.html, docs\/, index.html\n/)
     assert.match(app.printed, /"\/a-:id \/b\/:id" under "redirects" in function.json is ignored: :id is not a/)
     assert.include(app.printed, "proxying to another server is not supported")
-    assert.include(app.printed, "a handler uses them: lib/keys.json")
+    assert.include(app.printed, "a handler imports them: lib/keys.json")
     assert.isUndefined(app.options.staticDirectory, "the gateway would leave out the header")
     await answers(app, {
       "/": "200 home",

@@ -84,10 +84,9 @@ it("does not suggest init for a stack that it cannot translate", async () => {
   expect(await Projects.failure(projects.bundle(directory))).toMatch(/^(?!.*shoal init).*no JavaScript handler/s)
 })
 
-it("withholds the data beside Supabase's functions", async () => {
+it("does not list the data beside Supabase's functions", async () => {
   const files = { "index.html": "", "supabase/functions/a/index.ts": "", "supabase/seed.sql": "" }
-  const { assets } = await projects.bundle(projects.write(files))
-  expect(assets?.listing.map(({ path }) => path).filter((path) => path in files)).toEqual(["index.html"])
+  expect(await Projects.failure(projects.bundle(projects.write(files)))).toContain(`"public": ["*.html"]`)
 })
 
 it("merges the advice for a file of variables, and asks for no empty secret", async () => {

@@ -99,10 +99,9 @@ it.each([
   }
 )
 
-it("deploys assets that have no home page, and says that their server code would be public", async () => {
-  const { bundle, printed } = await initAndBundle(assets)
+it("deploys assets that have no home page", async () => {
+  const { bundle } = await initAndBundle(assets)
   expect(bundle).toMatchObject({ runtime: "static", plan: { public: { files: ["a.txt"] } } })
-  expect(printed).toContain("publishes any server code")
 })
 
 it.each(["handler", "workerd"])("plans a %s without running its build", async (runtime) => {

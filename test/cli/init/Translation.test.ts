@@ -367,7 +367,7 @@ provider: { environment: { A: "\${param:a}\${param:b}", LEVEL: "\${env:LEVEL, 'i
     assert.deepInclude(settings, { env: { A: "13", LEVEL: "info" }, secrets: ["API_KEY"] })
   })
 
-  it("Vercel's file names, included files and NODE_ENV", async () => {
+  it("Vercel's file names and included files", async () => {
     const { settings } = await translate({
       "api/a.js": "export default (req, res) => res.end(process.env.NODE_ENV)",
       "data/a.txt": "",
@@ -378,8 +378,7 @@ provider: { environment: { A: "\${param:a}\${param:b}", LEVEL: "\${env:LEVEL, 'i
     })
     assert.deepInclude(settings, {
       redirects: ["/* /api/:splat 200!"],
-      files: ["data/**"],
-      env: { NODE_ENV: "production" }
+      files: ["data/**"]
     })
   })
 

@@ -90,7 +90,7 @@ http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler)
     await expect.poll(async () => (await get("leaky/")).status).toBe(204)
   })
 
-  it("a site keeps the files that its pages load", async () => {
+  it("a site with server code serves the files that it lists", async () => {
     const published = {
       "config.json": "{}",
       "data/places.db": "places",
@@ -103,6 +103,7 @@ http.server.ThreadingHTTPServer(("127.0.0.1", int(os.environ["PORT"])), Handler)
     }
     await deploy("site", {
       ...published,
+      "function.json": JSON.stringify({ public: ["index.html", ...Object.keys(published)] }),
       "sitemap.js": `require("fs")`,
       "guide.md": "[code](examples/read.js ':include')",
       "index.html": `<script type="importmap">{ "imports": { "client": "./api/client.js", "app/": "./js/" } }</script>

@@ -7,6 +7,7 @@ import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as HashedAsset from "../../../contract/HashedAsset.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
+import * as Publication from "../../../contract/Publication.ts"
 import * as SiteIndex from "../../../contract/SiteIndex.ts"
 import * as Bounded from "../../../os/Bounded.ts"
 import * as SystemError from "../../../os/SystemError.ts"
@@ -40,6 +41,10 @@ export interface Site extends SiteIndex.Site {
   readonly origin: Origin
   /** Maps URL paths to locations on disk. */
   readonly files: ReadonlyMap<string, string>
+  /** Whether the version has a file but does not publish it. */
+  readonly withholds: (path: string) => boolean
+  /** See `Publication.rules`. */
+  readonly rules: ReadonlySet<string>
   /** The hashed file names that a bundler's output refers to. They are found on first use. */
   readonly referenced: () => Promise<ReadonlySet<string>>
 }
@@ -67,10 +72,19 @@ const scan = async (origin: Origin, path: string): Promise<Site> => {
     const location = Path.join(each.parentPath, each.name)
     if (each.isFile()) files.set(location.slice(root.length).replaceAll(Path.sep, "/").normalize(), location)
   }
-  const file = isSite ? files.get(`/${SiteIndex.settingsFile}`) : undefined
-  const settings = file === undefined ? undefined : SiteIndex.parseSettings(JSON.parse(await Fs.readFile(file, "utf8")))
+  const file = files.get(`/${isSite ? SiteIndex.settingsFile : Publication.fileName}`)
+  const stored = file === undefined ? undefined : JSON.parse(await Fs.readFile(file, "utf8"))
+  const { rules, withheld = [] }: Partial<Publication.Publication> = stored ?? {}
+  const withholds = Publication.withholds({ withheld })
   let referenced: Promise<ReadonlySet<string>> | undefined
-  return { origin, files, settings, referenced: () => referenced ??= findReferences(files) }
+  return {
+    origin,
+    files,
+    settings: isSite && stored !== undefined ? SiteIndex.parseSettings(stored) : undefined,
+    withholds: (path) => withholds(path.slice(1)),
+    rules: new Set(rules),
+    referenced: () => referenced ??= findReferences(files)
+  }
 }
 
 /** A file that is too large or unreadable is skipped, which only makes browsers revalidate the assets that it names. */

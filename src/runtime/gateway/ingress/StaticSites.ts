@@ -80,6 +80,17 @@ const cacheControlOf = async ({ referenced }: Site, path: string): Promise<strin
   return isImmutable ? `public, ${immutable}` : "no-cache"
 }
 
+/** A rule may cover names that only an older build has, so a version that lacks one of the live rules supplies nothing.
+ * The other side of a rollout serves its files anyway, and a newer one has the last word. */
+const maySupply = (
+  { origin: { manifest }, rules }: Site,
+  { live, path }: { readonly live: Site; readonly path: string },
+  { peer }: Request
+): boolean =>
+  manifest.version === peer?.version
+    ? manifest.createdAt > live.origin.manifest.createdAt || !live.withholds(path)
+    : !live.withholds(path) && live.rules.isSubsetOf(rules)
+
 const fail = ({ exchange }: Request, reason: CallError.Reason, message?: string): Outcome => {
   exchange.error(reason, { message })
   return reason
@@ -120,18 +131,19 @@ export class StaticSites {
     }
   }
 
-  /** Finds the newest other version that has a file. `originOf` selects the versions to search. */
+  /** Finds the newest other version that has a file that `live` lacks. `originOf` selects the versions to search. */
   async #findRecent(
-    { arrivedAt, manifest: { bundle, name } }: Request,
-    path: string,
+    request: Request,
+    { live, path }: { readonly live: Site; readonly path: string },
     originOf: (manifest: Link.Version) => Origin | false | undefined
   ): Promise<Site | undefined> {
+    const { arrivedAt, manifest: { bundle, name } } = request
     const manifests = this.#options.dispatcher.functions.entries.get(name)?.function.manifests ?? []
     for (const manifest of manifests.toSorted((a, b) => b.createdAt - a.createdAt)) {
       const origin = manifest.bundle !== bundle && originOf(manifest)
       // The catalog reports versions whose files are lost. They must not make the live version fail.
       const site = origin && await this.#files.open(origin, arrivedAt).catch(() => undefined)
-      if (site && site.files.has(path)) return site
+      if (site && site.files.has(path) && maySupply(site, { live, path }, request)) return site
       if (site && site.origin.directory === undefined && Bundles.withdrawsEarlierFiles(site)) break
     }
     return undefined
@@ -144,7 +156,7 @@ export class StaticSites {
     // During a rollout, a page may refer to any file of the other version.
     const originOf = (manifest: Link.Version) =>
       manifest.options?.static && (isHashed || manifest.version === request.peer?.version) && { manifest }
-    return this.#findRecent(request, path, originOf)
+    return this.#findRecent(request, { live, path }, originOf)
   }
 
   async #serveSite(request: Request): Promise<Outcome> {
@@ -220,9 +232,10 @@ export class StaticSites {
       const directory = other.options?.staticDirectory
       return directory !== undefined && { manifest: other, directory }
     }
-    const site = live?.files.has(path) === true
+    if (live === undefined) return undefined
+    const site = live.files.has(path)
       ? live
-      : HashedAsset.classify(path) && await this.#findRecent(request, path, originOf)
+      : HashedAsset.classify(path) && await this.#findRecent(request, { live, path }, originOf)
     return site && { site, path, cacheControl: await cacheControlOf(site, path) }
   }
 
@@ -239,7 +252,7 @@ export class StaticSites {
     // The app can serve its own assets even if this node cannot list them.
     const live = await this.#files.open({ manifest, directory: assets.directory }, arrivedAt).catch(() => undefined)
     if (live?.files.has(path) !== false) return undefined
-    const site = await this.#findRecent(request, path, (other) => {
+    const site = await this.#findRecent(request, { live, path }, (other) => {
       const { directory, path: prefix } = Bundles.hashedAssetsOf(other, assets)
       return other.options?.runtime === "process" && prefix === assets.path && { manifest: other, directory }
     })

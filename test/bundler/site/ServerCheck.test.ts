@@ -2,8 +2,6 @@ import { assert, describe, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Path from "node:path"
 import * as Bundler from "../../../src/bundler/Bundler.ts"
-import * as Decisions from "../../../src/bundler/site/Decisions.ts"
-import * as SiteBackend from "../../../src/bundler/site/SiteBackend.ts"
 import * as Project from "../Project.ts"
 
 type Files = Record<string, string | Uint8Array>
@@ -212,125 +210,93 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
   }, {
     "api/a.js": `import "../menu.json"; ${handler}`
   }],
-  ["declarations in malformed files", { "netlify.toml": `[build\nfunctions = "lambda"` }, { "lambda/a.js": "" }],
-  ["browser scripts", {
-    ...loading("/api/my%20cache.js?v=1"),
-    "api/my cache.js": "export default (blob) => new Response(blob)",
-    "api/users.js": `export default () => fetch("/users")`,
-    "functions/sum.js": "export const sum = (a, b) => a + b",
-    "chunks/1.js": `if (typeof window === "undefined") require("fs")`,
-    "sw.js": `addEventListener("fetch", (event) => event.respondWith(new Response("offline")))`
-  }, {}],
-  ["API docs", {
-    "api/index.html": "<a href=../examples/a.js>Download</a>",
-    "api/search.js": `var index = [\`${purge}\n${handler}\`]`,
-    "examples/a.js": handler
-  }, {}]
+  ["declarations in malformed files", { "netlify.toml": `[build\nfunctions = "lambda"` }, { "lambda/a.js": "" }]
 ]
 
-describe("A site's server code", () => {
-  it.live.each(cases)("is told from public files: %s", ([, published, withheld]) =>
-    Effect.gen(function*() {
-      const site = { "index.html": "", ...published }
-      const directory = yield* Project.of({ ...site, ...withheld })
-      const bundled = yield* Bundler.bundle(directory)
-      assert.sameMembers([...Project.pathsOf(bundled)], Object.keys(site))
-      for (const path of Object.keys(withheld)) assert.include(bundled.notices?.join(), path)
+const listIn = (message: string): ReadonlyArray<string> => JSON.parse(/"public": (.*)/.exec(message)?.[1] ?? "null")
 
-      const { decisions = [], explicit } = bundled.plan?.public ?? {}
-      assert.sameMembers(decisions.filter(Decisions.withholds).map(({ path }) => path), Object.keys(withheld))
-      const frozen = yield* Bundler.bundle(directory, { visibility: { public: explicit } })
-      assert.sameMembers([...Project.pathsOf(frozen)], Object.keys(site))
-      assert.isUndefined(frozen.plan?.public?.explicit)
+describe("A site with server code", () => {
+  it.live.each(cases)("stops with a list that has nothing private: %s", ([, needed, secret]) =>
+    Effect.gen(function*() {
+      const site = { "index.html": "", ...needed }
+      const directory = yield* Project.of({ ...site, ...secret })
+      const { message } = yield* Effect.flip(Bundler.bundle(directory))
+      const listed = Project.pathsOf(yield* Bundler.bundle(directory, { visibility: { public: listIn(message) } }))
+      assert.includeMembers(Object.keys(site), [...listed])
+
+      // The message names every other file, and adding its path publishes it.
+      const omitted = /That leaves out (.*)\. If/.exec(message)?.[1]?.split(", ") ?? []
+      const missing = Object.keys(site).filter((path) => !listed.includes(path))
+      for (const path of missing) assert.isTrue(omitted.some((each) => `${path}/`.startsWith(`${each}/`)), path)
+      const visibility = { public: [...listIn(message), ...missing] }
+      assert.sameMembers([...Project.pathsOf(yield* Bundler.bundle(directory, { visibility }))], Object.keys(site))
     }).pipe(Effect.scoped))
 
-  it.live.each(["", "dist/"])("is reported if it guards the pages in %j", (output) =>
+  it.live("gets a list that covers its pages, assets and linked data", () =>
     Effect.gen(function*() {
-      const files = { [`${output}index.html`]: "", [`${output}_worker.js`]: "", "functions/_middleware.js": guard }
-      const bundled = yield* Bundler.bundle(Path.join(yield* Project.of(files), output))
-      assert.deepStrictEqual(Project.pathsOf(bundled), ["index.html"])
-      assert.match(bundled.notices?.join() ?? "", /access check in .*_middleware\.js is not applied/)
-    }).pipe(Effect.scoped))
-
-  it.live.each([
-    { domains: ["tool.test"], published: ["index.html", "install.js"] },
-    { domains: ["blog.test", "tool.test/docs"], published: ["index.html"] },
-    { domains: [], published: ["index.html"] }
-  ])(
-    "is published for an installation command only on its own domain: $domains",
-    ({ domains, published }) =>
-      Effect.gen(function*() {
-        const page = "<pre>curl -fsSL https://tool.test/install.js | node</pre>"
-        const site = yield* Project.of({ "index.html": page, "install.js": purge })
-        assert.deepStrictEqual(Project.pathsOf(yield* Bundler.bundle(site, { domains })), published)
-      }).pipe(Effect.scoped)
-  )
-
-  it.live("is reported if it is a _worker.js that turns visitors away", () =>
-    Effect.gen(function*() {
-      const site = yield* Project.of({ "index.html": "", "_worker.js": "new Response(null, { status: 401 })" })
-      assert.include((yield* Bundler.bundle(site)).accessProblem, "every page would be public")
-      const accepted = yield* Bundler.bundle(site, { visibility: { private: ["_worker.js"] } })
-      assert.deepStrictEqual([Project.pathsOf(accepted), accepted.accessProblem], [["index.html"], undefined])
-    }).pipe(Effect.scoped))
-
-  it.live("is reported if a _worker.js imports its access check", () =>
-    Effect.gen(function*() {
-      const site = yield* Project.of({
-        "index.html": "",
-        "_worker.js": `import fetch from "./guard.js"; export default { fetch }`,
-        "guard.js": "export default () => new Response(null, { status: 401 })"
+      const directory = yield* Project.of({
+        "index.html": `<script src="js/app.js"></script> <a href="cv.pdf">CV</a>`,
+        "about.html": "",
+        "js/app.js": "fetch(`data/${year}.json`)",
+        "js/chunks/1.js": "",
+        "data/2026.json": "",
+        "cv.pdf": "",
+        "notes.txt": "",
+        "forms/send.php": "<?php mail()"
       })
-      assert.include((yield* Bundler.bundle(site)).accessProblem, "guard.js checks access")
-      const accepted = yield* Bundler.bundle(site, { visibility: { private: ["_worker.js"] } })
-      assert.deepStrictEqual([Project.pathsOf(accepted), accepted.accessProblem], [["index.html"], undefined])
+      const { message } = yield* Effect.flip(Bundler.bundle(directory))
+      assert.deepStrictEqual(listIn(message), ["*.html", "cv.pdf", "data/**", "js/**"])
+      assert.include(message, "That leaves out forms, notes.txt.")
     }).pipe(Effect.scoped))
 
-  it.live("tells a _worker.js that guards the site from one that calls another server", () =>
+  it.live.each(
+    [
+      { runtime: "static" },
+      { visibility: { public: ["**"] } },
+      { visibility: { private: ["api"] } },
+      { visibility: { public: ["*.html", "*.json"] } }
+    ] as const
+  )("also stops with %j, which leaves its data in doubt", (options) =>
     Effect.gen(function*() {
-      const deploys = (code: string, visibility = {}) =>
-        Effect.flatMap(
-          Project.of({ "index.html": "", "_worker.js": code }),
-          (site) => Effect.map(Bundler.bundle(site, { visibility }), ({ accessProblem }) => accessProblem === undefined)
-        )
-      const guard = `Response.redirect(new URL("/login", request.url))`
-      assert.isTrue(yield* deploys("if ((await fetch(api, { headers: { Authorization } })).status === 401) renew()"))
-      assert.isTrue(yield* deploys("if ([401, 403, 500].includes(upstream.status)) renew()"))
-      assert.isFalse(yield* deploys("new Response(body, { status: isKnown ? 200 : 401 })"))
-      assert.isFalse(yield* deploys("app.use(bearerAuth({ token }))"))
-      assert.isFalse(yield* deploys("const DENIED = 403"))
-      assert.isFalse(yield* deploys("if (given !== env.SITE_PASSWORD) return notFound()"))
-      assert.isFalse(yield* deploys(guard))
-      assert.isFalse(yield* deploys(guard, { public: ["*.html"] }))
-      assert.isTrue(yield* deploys(guard, { public: ["*.html"], private: ["_worker.js"] }))
+      const directory = yield* Project.of({ "index.html": "", "a.json": "", "api/a.js": `read("a.json"); ${handler}` })
+      assert.deepStrictEqual(listIn((yield* Effect.flip(Bundler.bundle(directory, options))).message), ["*.html"])
     }).pipe(Effect.scoped))
 
-  it.live("stays public on workerd if a page that the Worker renders loads it", () =>
+  it.live("needs no list if that code is private, and the pages load all the rest", () =>
     Effect.gen(function*() {
-      const files = {
-        "main.js": `export default '<script src="/t.js"></script>'`,
-        "t.js": `import "./shared.js"`,
-        "shared.js": "",
-        "keys.js": ""
-      }
-      const paths = Object.keys(files)
-      const decisions = SiteBackend.findBundled(yield* Project.of(files), { paths, code: paths }, {})
-      assert.deepStrictEqual(decisions.filter(Decisions.withholds).map(({ path }) => path), ["keys.js", "main.js"])
+      const directory = yield* Project.of({ ...loading("app.js"), "app.js": "", "build.js": purge })
+      const bundled = yield* Bundler.bundle(directory, { visibility: { private: ["build.js"] } })
+      assert.deepStrictEqual(Project.pathsOf(bundled), ["app.js", "index.html"])
     }).pipe(Effect.scoped))
 
-  it.live("still guards the site if only its source map is private", () =>
+  it.live("publishes it by name", () =>
     Effect.gen(function*() {
-      const site = yield* Project.of({ "index.html": "", "_worker.js": "deny(401)", "_worker.js.map": "{}" })
-      assert.isDefined((yield* Bundler.bundle(site, { visibility: { private: ["*.map"] } })).accessProblem)
-    }).pipe(Effect.scoped))
-
-  it.live("is published on request", () =>
-    Effect.gen(function*() {
-      const site = yield* Project.of({ "index.html": "", "a.js": purge, "b.js": purge })
-      const listed = yield* Bundler.bundle(site, { files: [Path.join(site, "a.js")] })
-      assert.deepStrictEqual(Project.pathsOf(listed), ["a.js", "index.html"])
-      const all = yield* Bundler.bundle(site, { runtime: "static" })
-      assert.deepStrictEqual(Project.pathsOf(all), ["a.js", "b.js", "index.html"])
-      assert.match(all.notices?.join() ?? "", /anyone can download .*b\.js/)
+      const site = yield* Project.of({ "index.html": "", "examples/a.js": purge, "b.json": "" })
+      const listed = yield* Bundler.bundle(site, { files: [Path.join(site, "examples")] })
+      assert.deepStrictEqual(Project.pathsOf(listed), ["b.json", "examples/a.js", "index.html"])
     }).pipe(Effect.scoped))
 })
+
+it.live.each<Files>([
+  {
+    ...loading("/api/my%20cache.js?v=1"),
+    "api/my cache.js": "export default (blob) => new Response(blob)",
+    "functions/sum.js": "export const sum = (a, b) => a + b",
+    "chunks/1.js": `if (typeof window === "undefined") require("fs")`,
+    "sw.js": listener,
+    "data.json": ""
+  },
+  { "index.html": "", "api/index.html": "", "api/search.js": `var index = [\`${purge}\n${handler}\`]` }
+])("publishes browser scripts that resemble server code: %#", (files) =>
+  Effect.gen(function*() {
+    assert.sameMembers([...Project.pathsOf(yield* Bundler.bundle(yield* Project.of(files)))], Object.keys(files))
+  }).pipe(Effect.scoped))
+
+it.live("publishes a build whole, beside the server code of its project", () =>
+  Effect.gen(function*() {
+    const files = { "package.json": "{}", "api/a.js": handler, "dist/index.html": "", "dist/search.json": "" }
+    assert.deepStrictEqual(Project.pathsOf(yield* Bundler.bundle(yield* Project.of(files))), [
+      "index.html",
+      "search.json"
+    ])
+  }).pipe(Effect.scoped))

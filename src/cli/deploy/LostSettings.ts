@@ -1,0 +1,78 @@
+/** Stops a deploy that would lose what another platform's settings protect. A project that has such settings is
+ * translated in memory, as by `shoal init`, and compared with the deploy. */
+import * as Effect from "effect/Effect"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import type * as Bundler from "../../bundler/Bundler.ts"
+import { displayPath } from "../../bundler/Diagnostic.ts"
+import * as FileTree from "../../bundler/FileTree.ts"
+import * as Frameworks from "../../bundler/Frameworks.ts"
+import * as Packages from "../../bundler/Packages.ts"
+import * as Platforms from "../../bundler/Platforms.ts"
+import * as Routing from "../../bundler/Routing.ts"
+import { quote } from "../../contract/Scripts.ts"
+import * as SystemError from "../../os/SystemError.ts"
+import { CommandError } from "../Failure.ts"
+import type * as Losses from "../init/Losses.ts"
+
+export interface Source extends Pick<Losses.Deploy, "variables"> {
+  readonly path: string
+  readonly options: Bundler.Options
+}
+
+const maxReasons = 10
+
+/** A build's settings are in its project, even if only the build is deployed. */
+const projectOf = ({ options, path }: Source, { runtime }: Losses.Deploy["bundled"]): string => {
+  const own = Fs.realpathSync(options.directory ?? path)
+  if (!FileTree.isDirectory(own)) return Packages.projectOf(Path.dirname(own))
+  const site = runtime === "static" && options.directory === undefined ? Frameworks.siteIn(own) : undefined
+  return site === undefined ? own : Frameworks.ownerOf(site)
+}
+
+const describe = (project: string, { id, marker }: Platforms.Found, reasons: ReadonlyArray<string>): string => {
+  const directory = quote(displayPath(project))
+  const waiver = id === "google"
+    ? ""
+    : ` To deploy without them, add "!${marker}" to "files" in that directory's function.json, and deploy the directory.`
+  return [
+    `this deploy would lose settings in ${displayPath(Path.join(project, marker))}:`,
+    ...reasons.slice(0, maxReasons).map((reason) => `  ${reason}`),
+    `To carry them over, run \`shoal init --force ${directory}\`.${waiver}`
+  ].join("\n")
+}
+
+const find = (source: Source, bundled: Losses.Deploy["bundled"]): Promise<ReadonlyArray<string>> => {
+  const { options, path, variables } = source
+  const project = projectOf(source, bundled)
+  const excluded = options.excluded?.map((each) =>
+    Path.resolve(project, Path.relative(options.directory ?? project, each))
+  )
+  const platforms = Platforms.find(project, { isApp: bundled.runtime !== "static", entry: bundled.entry })
+    .filter(({ marker }) => excluded?.includes(Path.join(project, marker)) !== true)
+  if (platforms.length === 0) return Promise.resolve([])
+
+  const isFile = options.directory === undefined && FileTree.isFile(path)
+  const deploy = { project, bundled, variables, isFile, options: { ...options, excluded: excluded ?? [] } }
+  return import("../init/Losses.ts")
+    .then((Losses) => Promise.all(platforms.map((platform) => Losses.find(deploy, platform))))
+    .then((losses) =>
+      platforms.flatMap((platform, at) => {
+        const reasons = losses[at] ?? []
+        return reasons.length === 0 ? [] : describe(project, platform, reasons)
+      })
+    )
+}
+
+/** A project that declares its handlers has made its own translation. */
+export const check = Effect.fnUntraced(function*(source: Source, bundled: Losses.Deploy["bundled"]) {
+  const { options, path } = source
+  if (Routing.isDeclared(options.routing) || options.workerd !== undefined || !Fs.existsSync(path)) return
+
+  const fail = (message: string): CommandError => new CommandError({ message, reason: "not-bundled" })
+  const problems = yield* Effect.tryPromise({
+    try: () => find(source, bundled),
+    catch: (cause) => fail(SystemError.messageOf(cause))
+  })
+  if (problems.length > 0) return yield* fail(problems.join("\n"))
+})

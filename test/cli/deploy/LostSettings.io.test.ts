@@ -1,0 +1,153 @@
+import { afterAll, describe, expect, it } from "@effect/vitest"
+import * as Projects from "./Projects.ts"
+
+const projects = Projects.make()
+afterAll(projects.close)
+
+const outcome = (files: Projects.Files, path = ""): Promise<string> =>
+  Projects.failure(projects.bundle(projects.write(files) + path))
+
+const pages = { "index.html": "", "admin/index.html": "" }
+const build = { "package.json": {}, "dist/index.html": "", "dist/admin/index.html": "" }
+const middleware = "export default () => new Response(null, { status: 401 })"
+const lambda = "exports.handler = async () => ({ statusCode: 200 })"
+const service = (extra: string): string =>
+  `functions:\n  a:\n    handler: handler.handler\n    events: [{ http: { path: a, method: get${extra} } }]`
+
+describe("A site's access check", () => {
+  it.each([
+    ["middleware.js", middleware],
+    ["_worker.js", "export default { fetch: (request, env) => env.ASSETS.fetch(request) }"],
+    ["functions/admin/_middleware.js", "export const onRequest = ({ next }) => next()"],
+    ["netlify/edge-functions/login.js", middleware],
+    ["admin/.htaccess", "\ufeffAuthType Basic\r\nRequire valid-user\r\n"],
+    [".htaccess", `<Files "*.html">\nDeny from all\n</Files>`],
+    [".htaccess", "RewriteRule ^admin/ - [F,L]"],
+    ["staticwebapp.config.json", `{ "routes": [{ "route": "/admin/*", "allowedRoles": ["admin"] }] }`]
+  ])("in %s stops the deploy, until that file is private", async (path, text) => {
+    const message = await outcome({ ...pages, [path]: text })
+    expect(message).toContain(`"private": ["/${path}"]`)
+    const accepted = projects.write({ ...pages, [path]: text, "function.json": { private: [`/${path}`] } })
+    expect((await projects.bundle(accepted)).plan?.public?.files).toEqual(["admin/index.html", "index.html"])
+  })
+
+  it.each(["", "/dist"])("beside its build stops the deploy of %j", async (path) => {
+    expect(await outcome({ ...build, "middleware.js": middleware }, path)).toContain("middleware.js")
+    const rule = `[[redirects]]\nfrom = "/admin/*"\nto = "/"\nstatus = 404\nforce = true`
+    expect(await outcome({ ...build, "netlify.toml": rule }, path)).toContain("refuses requests")
+  })
+
+  it.each(["/admin/*", "/admin", "/admin/index.html", "https://shop.test/*"])(
+    "by Basic-Auth for %s stops it",
+    async (path) => {
+      const message = await outcome({ ...pages, "_headers": `${path}\n  Basic-Auth: ada:hunter2` })
+      expect(message).toContain(`protects ${path} with Basic-Auth`)
+      expect(message).not.toContain("hunter2")
+    }
+  )
+
+  it("by Basic-Auth stops a project with routes", async () => {
+    const settings = { routes: [{ path: "/a", file: "a.js" }], headers: { "/a": { "Basic-Auth": "a:b" } } }
+    expect(await outcome({ "function.json": settings, "a.js": middleware })).toContain("protects /a with Basic-Auth")
+  })
+})
+
+it.each<[Projects.Files, string]>([
+  [
+    {
+      "handler.js": lambda,
+      "package.json": { main: "handler.js" },
+      "serverless.yml": service(", authorizer: aws_iam")
+    },
+    "is restricted"
+  ],
+  [{ ...pages, "vercel.json": { routes: [{ src: "/admin/(.*)", status: 403 }] } }, "refuses requests"],
+  [{ ...pages, "vercel.json": { redirects: [{ source: "/admin", missing: [{ type: "cookie" }] }] } }, "cookie"],
+  [{ ...pages, "site/index.html": "", "netlify.toml": `[build]\npublish = "site"` }, "not public there"],
+  [{
+    ...build,
+    "vercel.json": { outputDirectory: "dist", buildCommand: "a" },
+    ".vercelignore": "public/a.csv",
+    "public/a.csv": "",
+    "dist/a.csv": ""
+  }, "a.csv"],
+  [
+    { ...build, "functions/admin/[[all]].js": "export const onRequest = ({ next }) => next()" },
+    "runs before the files"
+  ],
+  [{ ...pages, "vercel.json": "{" }, "cannot be checked"],
+  [
+    { "index.js": "export default { fetch() {} }", "wrangler.json": { main: "index.js", vars: { KEY: "a" } } },
+    "not be set: KEY"
+  ]
+])("stops a deploy that would lose the settings of %j", async (files, reason) => {
+  expect(await outcome(files)).toContain(reason)
+})
+
+it("stops only the deploy of a file that the platform restricts", async () => {
+  const files = {
+    "package.json": {},
+    "handler.js": lambda,
+    "other.js": lambda,
+    "serverless.yml": service(", authorizer: aws_iam")
+  }
+  expect(await outcome(files, "/handler.js")).toContain("GET /a is restricted")
+  expect(await outcome(files, "/other.js")).toBe("succeeded")
+})
+
+it.each<Projects.Files>([
+  { ...pages, "vercel.json": { cleanUrls: true, rewrites: [{ source: "/(.*)", destination: "/" }] }, "README.md": "" },
+  { ...build, "netlify.toml": `[build]\npublish = "dist"` },
+  { "handler.js": lambda, "package.json": { main: "handler.js" }, "serverless.yml": service("") },
+  {
+    ...pages,
+    ".htaccess": `<FilesMatch "\\.(bak|sql)$">\nRequire all denied\n</FilesMatch>\nRewriteRule "(^|/)\\." - [F]`
+  },
+  { "index.html": `<script src="middleware.js"></script>`, "middleware.js": "export default (store) => store" },
+  { ...pages, "_headers": "/admin/*\n  Basic-Auth: a:b", "function.json": { private: ["admin"] } },
+  {
+    ...pages,
+    "vercel.json": {},
+    "middleware.js": middleware,
+    "function.json": { private: ["middleware.js", "vercel.json"] }
+  },
+  { ...pages, "vercel.json": { routes: [{ src: "/a", status: 403 }] }, "function.json": { files: ["!vercel.json"] } }
+])("deploys %j", async (files) => {
+  expect(await outcome(files)).toBe("succeeded")
+})
+
+it("sends every URL of a file to the route that overrides it", async () => {
+  const { text } = await projects.start(projects.write({
+    "function.json": {
+      static: "public",
+      routes: ["/admin", "/team/index.html"].map((path) => ({ path, file: "guard.js", overridesFiles: true })),
+      redirects: ["/en/* /:splat 200"]
+    },
+    "guard.js": middleware,
+    ...Object.fromEntries(
+      ["admin.html", "admin.html.gz", "team/index.html", "about.html"].map((path) => [`public/${path}`, "page"])
+    )
+  }))
+  for (const url of ["/admin.html", "/admin.html.gz", "/%61dmin.html", "/en/admin"]) {
+    expect(await text(url)).toBe("307 /admin")
+  }
+  for (const url of ["/team", "/team/", "/team/index"]) expect(await text(url)).toBe("307 /team/index.html")
+  for (const url of ["/admin", "/team/index.html"]) expect(await text(url)).toBe("401")
+  for (const url of ["/about.html", "/en/about"]) expect(await text(url)).toBe("200 page")
+})
+
+it("keeps the gateway from serving a file that a route covers by another URL", async () => {
+  const bundle = (route: object) =>
+    projects.bundle(projects.write({
+      "function.json": {
+        static: "public",
+        routes: [{ path: "/admin", file: "guard.js", ...route }, { path: "/a", file: "guard.js" }]
+      },
+      "guard.js": middleware,
+      "public/admin.html": "",
+      "public/b.html": ""
+    }))
+  expect((await bundle({})).options.staticDirectory).toBeDefined()
+  expect((await bundle({ overridesFiles: true })).options.staticDirectory).toBeUndefined()
+  expect((await bundle({ blocked: "a" })).plan?.public?.files).toEqual(["b.html"])
+})
