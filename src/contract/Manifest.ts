@@ -142,13 +142,6 @@ export const Manifest = Schema.Struct({
 })
 export type Manifest = typeof Manifest.Type
 
-/** Returns the variables of a function that has a domain. Unless `NODE_ENV` is `production`, many frameworks send stack
- * traces to visitors. */
-export const forVisitors = (env: Manifest["env"] = {}): Manifest["env"] => {
-  const extended = { NODE_ENV: "production", ...env }
-  return Schema.is(Environment)(extended) ? extended : env
-}
-
 /** The manifest fields that determine the version hash. */
 export type Draft = Omit<Manifest, "version" | "createdAt">
 

@@ -7,6 +7,7 @@ import { vi } from "vitest"
 import * as Assets from "../../src/bundler/workerd/Assets.ts"
 import * as Blobs from "../../src/bundler/workerd/gate/Blobs.ts"
 import * as Gate from "../../src/bundler/workerd/gate/Gate.ts"
+import * as Invocations from "../../src/bundler/workerd/gate/Invocations.ts"
 import * as History from "../../src/bundler/workerd/launcher/History.ts"
 import * as Migrations from "../../src/bundler/workerd/launcher/Migrations.ts"
 import * as Sql from "../../src/bundler/workerd/launcher/Sql.ts"
@@ -154,21 +155,19 @@ it("closes a WebSocket only between frames, and only once", () => {
   expect(ends).toEqual([2, 5, 265, bytes.length])
 })
 
-it("delays a stop only for the rest of the grace of a Worker that uses waitUntil", async () => {
+it("delays a stop until the app's invocations have ended, apart from those of Durable Objects", async () => {
   vi.useFakeTimers()
   onTestFinished(() => void vi.useRealTimers())
-  const APP = { fetch: () => Promise.resolve(new Response()), scheduled: vi.fn() }
-  const stop = async (USES_WAIT_UNTIL: boolean): Promise<number> => {
-    let seconds = 0
-    const request = new Request("http://app/cdn-cgi/grace", { headers: { "x-shoal-health": "5000" } })
-    const response = Gate.fetch(request, { APP, USES_WAIT_UNTIL })
-    for (; vi.getTimerCount() > 0; seconds++) vi.advanceTimersByTime(1000)
-    expect((await response).status).toBe(204)
-    return seconds
-  }
-  await Gate.fetch(new Request("http://app/"), { APP })
-  vi.advanceTimersByTime(2000)
-  expect([await stop(false), await stop(true), await stop(true)]).toEqual([0, 3, 0])
+  const { outcome } = Invocations.track({ event: { executionModel: "stateless" } })
+  Invocations.track({ event: { executionModel: "durableObject" } })
+  const request = new Request("http://app/cdn-cgi/grace", { headers: { "x-shoal-health": "5000" } })
+  let status: number | undefined
+  void Gate.fetch(request, { APP: { fetch: vi.fn(), scheduled: vi.fn() } }).then((response) => status = response.status)
+  await vi.advanceTimersByTimeAsync(20_000)
+  expect(status).toBeUndefined()
+  outcome?.()
+  await vi.advanceTimersByTimeAsync(100)
+  expect(status).toBe(204)
 })
 
 it("keeps a class's data through renames, and gives it to no new class", () => {

@@ -155,8 +155,12 @@ export const suite = ({ fetch, isNode, log, visit }: Target): void => {
   const summary = async (pending: Promise<Response>) => [(await pending).status, await (await pending).text()]
 
   it("gives each function its own variables, secrets, modules and globals", async () => {
-    const common = { SHOAL_SERVER: expect.any(String), ...isNode && { SHOAL_LOCAL_SERVER: expect.any(String) } }
-    const own = { eu: { FILED: "yes", KEY: "key", MAIL: "token", NODE_ENV: "production" }, us: {} }
+    const common = {
+      NODE_ENV: "production",
+      SHOAL_SERVER: expect.any(String),
+      ...isNode && { SHOAL_LOCAL_SERVER: expect.any(String) }
+    }
+    const own = { eu: { FILED: "yes", KEY: "key", MAIL: "token" }, us: {} }
     for (const [region, extra] of Object.entries(own)) {
       const env = { ...common, ...extra, REGION: region }
       expect(await read(region)).toEqual({

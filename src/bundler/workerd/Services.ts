@@ -110,6 +110,8 @@ const appOf = (parts: Parts): Service => {
     compatibilityFlags: workerOf(parts.recorded, `core:user:${names.app}`)["compatibilityFlags"],
     bindings: [...code.bindings ?? [], ...bindingsOf(parts)],
     cacheApiOutbound: { name: cache },
+    // Tracing slows every call down, so only a Worker that may have tasks pays for it.
+    ...parts.usesWaitUntil && { streamingTails: [{ name: names.gate, entrypoint: "invocations" }] },
     durableObjectStorage: { localDisk: "do:storage" },
     durableObjectNamespaces: [...classes].map(([className, { hasSql, name }]) => ({
       className,
@@ -142,7 +144,6 @@ export const make = (parts: Parts): Config => {
   const hasBuckets = stores.buckets.size > 0
   const gate = ownWorker(parts, names.gate, [
     bind("APP", names.app),
-    { name: "USES_WAIT_UNTIL", json: String(parts.usesWaitUntil) },
     ...assets === undefined ? [] : [bind("SITE", routes === undefined ? site.router : site.server)],
     ...routes === undefined ? [] : [{ name: "ROUTES", json: JSON.stringify(routes) }],
     ...hasBuckets ? [bind("BLOBS", "r2:storage"), bind("SYNC", names.sync)] : [],

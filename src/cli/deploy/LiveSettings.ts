@@ -6,6 +6,7 @@ import * as Schema from "effect/Schema"
 import * as Struct from "effect/Struct"
 import { createInterface } from "node:readline"
 import * as Routing from "../../bundler/Routing.ts"
+import * as DefaultEnv from "../../contract/DefaultEnv.ts"
 import * as Manifest from "../../contract/Manifest.ts"
 import type { Options } from "../../contract/options/Options.ts"
 import * as WorkerdLink from "../../contract/protocol/WorkerdLink.ts"
@@ -24,21 +25,17 @@ import type { Settings } from "./FunctionSettings.ts"
 export interface Live extends Pick<Manifest.Manifest, "limits" | "options"> {
   /** The names of the plain variables. */
   readonly env: ReadonlyArray<string>
-  readonly hasDomains: boolean
 }
 
 const Described = Schema.Struct({
-  ...pick(Schemas.Described, "aliases", "domains").fields,
+  ...pick(Schemas.Described, "aliases").fields,
   versions: Schema.Array(pick(Schemas.Described.fields.versions.value, "version", "limits", "options", "env"))
 })
 
 /** Returns undefined if the function has no live version. */
 export const read = (server: URL, name: string): Effect.Effect<Live | undefined, CommandError> =>
   AdminClient.call(server, "GET /system/functions/:name", { params: { name }, reads: Described }).pipe(
-    Effect.map(({ aliases, domains = [], versions }) => {
-      const live = versions.find(({ version }) => version === aliases[Manifest.live])
-      return live && { ...live, hasDomains: domains.length > 0 }
-    }),
+    Effect.map(({ aliases, versions }) => versions.find(({ version }) => version === aliases[Manifest.live])),
     Effect.catchIf(({ answer }) => answer?.["reason"] === "not-found", () => Effect.undefined)
   )
 
@@ -102,7 +99,7 @@ interface Next {
 /** Describes the variables and settings that a deploy would remove or reset. */
 export const dropped = (live: Live, { env, keepsEnv, limits, options }: Next): ReadonlyArray<string> => {
   const { keptEnv = [], secrets } = live.options ?? {}
-  const remaining = [...Object.keys({ ...env, ...options.secrets }), ...keptEnv, ...live.hasDomains ? ["NODE_ENV"] : []]
+  const remaining = [...Object.keys({ ...DefaultEnv.variables, ...env, ...options.secrets }), ...keptEnv]
   const names = keepsEnv ? [] : [...live.env, ...Object.keys(secrets ?? {})].filter((name) => !remaining.includes(name))
   return [...names.sort(), ...SettingChanges.lost(live, { limits: Manifest.withDefaults(limits), options })]
 }

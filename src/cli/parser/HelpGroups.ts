@@ -30,7 +30,8 @@ const functionFlags: Groups = {
 }
 
 const nodeGroups: Groups = {
-  "HTTP AND HTTPS": "http public public-tls acme-email acme-directory acme-ca admin-domain trust-proxy keep-alive "
+  "HTTP AND HTTPS":
+    "http public public-tls acme-email acme-directory acme-ca admin-domain trust-proxy app-ports keep-alive "
     + "linger fast-http",
   SECURITY: "key-file key admin-auth isolation grant cgroup",
   "CLUSTER NETWORK": "bind advertise join profile label rpc data datagram-size master-timeout minority-timeout",

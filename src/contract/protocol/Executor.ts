@@ -61,6 +61,8 @@ export interface InstanceLimit {
 export interface Limits {
   /** Limit on an instance's heap and buffers combined, in MiB. */
   readonly memoryMb: number
+  /** The time limit of a call. */
+  readonly timeoutMs?: number
 }
 
 export interface StartSpec {
@@ -201,6 +203,8 @@ export interface Instance {
   readonly backlog?: number | undefined
   /** Recent memory use in MiB, or an estimate if the instance has not been measured yet. */
   readonly memoryMb?: number
+  /** Whether the app listens on every network interface. */
+  readonly isExposed?: boolean
   /** Resolves if the running instance writes data outside its volume. */
   readonly unsaved?: Promise<ReadonlyArray<string>>
   /** The data that was lost when the instance exited. */

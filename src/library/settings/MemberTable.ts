@@ -96,6 +96,7 @@ export const nodeSettings = {
     "adminAuth",
     "isolation",
     "cgroup",
+    "appPorts",
     "keepAlive",
     "fastHttp",
     "requestLog",

@@ -85,6 +85,7 @@ export const make = Effect.fnUntraced(function*(options: {
         thread.open({
           http: { ...config.http, descriptor: options.sockets?.http },
           public: publicSettings(config, options),
+          hasOpenPorts: (config.public ?? config.publicTls) !== undefined && config.isFirewalled !== true,
           data: config.data,
           self: { id: config.name, bootId, label: config.label },
           spares: config.spares,

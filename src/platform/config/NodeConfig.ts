@@ -75,6 +75,9 @@ export interface NodeConfig {
   readonly keepAliveMs?: number | undefined
   /** Whether to serve simple function calls on a fast path that bypasses `node:http`. Default: true. */
   readonly fastHttp?: boolean | undefined
+  /** Whether a firewall keeps other machines from the apps' ports. Otherwise, a node with a public listener refuses to
+   * deploy a server that listens on every interface. Default: false. */
+  readonly isFirewalled?: boolean | undefined
   /** Whether the request log has successful requests as well as errors. Default: false. */
   readonly logsAllRequests?: boolean | undefined
   /** Proxies whose `Forwarded` and `X-Forwarded-For`, `-Proto` and `-Host` headers are trusted. Each entry is an IP
@@ -156,7 +159,7 @@ export interface Releases {
      * was too little traffic to evaluate the canary. */
     readonly deadlineMs: number
   }
-  /** How to start upgraded nodes. Default: detected from the environment. */
+  /** How to start upgraded nodes. Default: `in-place`. */
   readonly infrastructure?: "processes" | "in-place" | "docker" | "kubernetes" | `command:${string}` | undefined
 }
 

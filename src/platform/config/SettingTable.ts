@@ -114,6 +114,13 @@ export const rows = {
     default: "off",
     parse: choice({ off: undefined, delegated: "delegated" })
   },
+  appPorts: {
+    usage: "--app-ports open|firewalled",
+    description: "Whether other machines can reach an app's port; if so, a public node refuses servers on 0.0.0.0",
+    default: "open",
+    field: "isFirewalled",
+    parse: choice({ open: undefined, firewalled: true })
+  },
   keepAlive: {
     usage: "--keep-alive DURATION",
     description: "Idle timeout for HTTP connections; must exceed your load balancer's idle timeout",
@@ -310,7 +317,7 @@ export const rows = {
   infrastructure: {
     usage: "--infrastructure KIND",
     description: "How to start upgraded nodes: processes, in-place, docker, kubernetes or command:COMMAND",
-    defaultText: "auto-detected",
+    defaultText: "in-place",
     group: "releases",
     parse: UpgradeSettings.infrastructure,
     inherit: ({ releases }) => releases?.infrastructure

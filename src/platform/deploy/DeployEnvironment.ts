@@ -4,10 +4,13 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Record from "effect/Record"
 import * as Schema from "effect/Schema"
+import * as DefaultEnv from "../../contract/DefaultEnv.ts"
 import * as Manifest from "../../contract/Manifest.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import { badRequest } from "../api/AdminError.ts"
 import { Catalog, type Deployment, type Stamp } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import * as SettingChanges from "./SettingChanges.ts"
 
 export type Deploy = Omit<Deployment, "bundle"> & { readonly keepEnv?: boolean; readonly over?: Stamp }
@@ -70,6 +73,13 @@ export const resolve = Effect.fnUntraced(function*<D extends Deploy>(deploy: D) 
   return { request, warnings: ignored.length === 0 ? [] : [warning] }
 })
 
+/** A node of 0.11.0 does not set the default variables, so a public function stores them while one may run it. */
+export const withDefaults = Effect.fnUntraced(function*({ env }: Deploy) {
+  if (yield* Effect.isSuccess(FeatureCheck.ensure(FeatureLevel.v10, "default variables"))) return env
+  const extended = { ...DefaultEnv.variables, ...env }
+  return Schema.is(Manifest.Environment)(extended) ? extended : env
+})
+
 export const list = Effect.fnUntraced(function*(functionName: string) {
   const catalog = yield* Catalog
   yield* catalog.refresh
@@ -86,7 +96,10 @@ export const lost = Effect.fnUntraced(function*(deploy: Deploy, manifest: Manife
   const previous = yield* findPrevious(deploy)
   if (previous === undefined) return []
   const { name } = manifest
-  const names = namesOf(previous).filter((variable) => !namesOf(manifest).includes(variable)).sort()
+  const isDefault = (variable: string): boolean =>
+    Object.hasOwn(DefaultEnv.variables, variable) && previous.env[variable] === DefaultEnv.variables[variable]
+  const names = namesOf(previous).filter((variable) => !namesOf(manifest).includes(variable) && !isDefault(variable))
+    .sort()
   const settings = SettingChanges.lost(previous, manifest)
   const undo = `If that was a mistake, run \`shoal rollback ${name}\``
   return [

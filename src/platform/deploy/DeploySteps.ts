@@ -181,7 +181,7 @@ const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Se
   const beginRollout = yield* prepareRollout(request)
   const domains = yield* DomainDeploy.prepare(name, request.domains, grant, donors)
   const alias = beginRollout === undefined ? request.alias ?? Manifest.live : RolloutRecord.alias
-  const env = isEmbedded || domains.all.length === 0 ? request.env : Manifest.forVisitors(request.env)
+  const env = isEmbedded || domains.all.length === 0 ? request.env : yield* DeployEnvironment.withDefaults(request)
   return { request, deployment: { ...request, env, alias }, beginRollout, domains, nextRuns, overridden, warnings }
 })
 

@@ -95,6 +95,8 @@ export const tuning: Tuning = {
 export interface Options {
   readonly http: Listener
   readonly public?: PublicListeners.Settings | undefined
+  /** Whether visitors could reach an app that listens on every interface. */
+  readonly hasOpenPorts?: boolean | undefined
   readonly data: Address
   readonly self: { readonly id: string; readonly bootId: number; readonly label: string }
   readonly executor: Executor.Executor
@@ -150,7 +152,7 @@ export const makeGateway = async (options: Options): Promise<Gateway> => {
   try {
     const publicListeners = options.public === undefined ? {} : await openPublic(options, parts)
     const data = await (options.listen ?? listen)(listener.server, "data", options.data)
-    return await startServing(parts, { http, data, bound, publicListeners })
+    return await startServing({ ...parts, hasOpenPorts: options.hasOpenPorts }, { http, data, bound, publicListeners })
   } catch (error) {
     listeners.close()
     listener.server.close()
@@ -184,6 +186,7 @@ interface Parts extends Drain.Parts {
   readonly kv: KvAccess
   readonly unsealer: Unsealer.Unsealer
   readonly masks?: LogMasks | undefined
+  readonly hasOpenPorts?: boolean | undefined
 }
 
 const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
@@ -324,11 +327,11 @@ interface ControlState {
 }
 
 const makeHandlers = (
-  { cleanup, dispatcher, known, masks, metrics, peers, router }: Parts
+  { cleanup, dispatcher, hasOpenPorts = false, known, masks, metrics, peers, router }: Parts
 ): Channel.Handlers<Omit<GatewayApi, "kvLease">> => {
   const { moves } = dispatcher
   const isKnown = (version: string) => router.functions.versions.has(version)
-  const startupProbe = new StartupProbe({ dispatcher, masks, isKnown })
+  const startupProbe = new StartupProbe({ dispatcher, masks, isKnown, refusesExposed: hasOpenPorts })
   const capacity = new Capacity(dispatcher, router.functions)
   let tasks: Promise<TaskRelay> | undefined
   const loadTasks = () => tasks ??= import("./tasks/TaskRelay.ts").then(({ TaskRelay }) => new TaskRelay(dispatcher))

@@ -27,7 +27,7 @@ import type { Telemetry } from "./metrics/Telemetry.ts"
 import type * as Router from "./Router.ts"
 import { LogMasks } from "./secrets/LogMasks.ts"
 
-export interface Settings extends Pick<Gateway.Options, "http" | "public" | "data" | "self"> {
+export interface Settings extends Pick<Gateway.Options, "http" | "public" | "hasOpenPorts" | "data" | "self"> {
   readonly clients?: Router.Settings | undefined
   /** Number of pre-warmed workers. `ExecutorPool` supplies the default. */
   readonly spares: number | undefined
@@ -157,6 +157,7 @@ class ThreadServer {
       this.#gateway = await Gateway.makeGateway({
         http,
         public: rest.public,
+        hasOpenPorts: rest.hasOpenPorts,
         data,
         self,
         clients: { ...clients, onRequests: (lines) => this.#parent.notify("requests", lines) },

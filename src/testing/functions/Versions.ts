@@ -6,6 +6,7 @@ import * as Path from "node:path"
 import { fileURLToPath, pathToFileURL } from "node:url"
 import * as Entry from "../../bundler/Entry.ts"
 import * as FileTree from "../../bundler/FileTree.ts"
+import * as DefaultEnv from "../../contract/DefaultEnv.ts"
 import * as Manifest from "../../contract/Manifest.ts"
 import * as Schedules from "../../contract/options/Schedules.ts"
 import type { Built, Files } from "../../platform/declaration/BuildReport.ts"
@@ -152,11 +153,11 @@ export const of = (source: Source, options: Options): ReadonlyArray<Version> => 
 
 /** Gives a function the test's values for the variables and secrets that it declares, and no others. */
 const variablesOf = (
-  { domains = [], env = {}, name, options }: Built["declared"],
+  { env = {}, name, options }: Built["declared"],
   given: Options["env"] = {}
 ) => {
   const values = new Map(Object.entries(given))
-  const variables = new Map(Object.entries(domains.length > 0 ? Manifest.forVisitors(env) : env))
+  const variables = new Map(Object.entries({ ...DefaultEnv.variables, ...env }))
   for (const [variable, value] of variables) variables.set(variable, values.get(variable) ?? value)
 
   for (const [variable, secret] of Object.entries(options?.secrets ?? {})) {

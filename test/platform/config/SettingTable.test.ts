@@ -33,6 +33,7 @@ const samples: Required<Values> = {
   isolation: "required",
   grant: ["shop=/srv/shop:rw", "blog=/srv/my media"],
   cgroup: "delegated",
+  appPorts: "firewalled",
   keepAlive: "75s",
   fastHttp: "off",
   requestLog: "all",

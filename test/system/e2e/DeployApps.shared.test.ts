@@ -36,7 +36,7 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
     )
     assert.match(
       stderr,
-      /^counter runs as a process because .*index\.ts starts its own server\ncommand: node src\/index\.ts\nwarning: relative paths .*--runtime worker.*\nhint: .*NODE_ENV/
+      /^counter runs as a process because .*index\.ts starts its own server\ncommand: node src\/index\.ts\nwarning: relative paths .*--runtime worker/
     )
     assert.deepStrictEqual([await get("counter"), await get("counter")], ["41", "42"])
   })

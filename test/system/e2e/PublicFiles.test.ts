@@ -201,17 +201,59 @@ it("names the files that a server's previous version excluded", async () => {
   expect(second).toContain("the previous version withheld: a.csv. ")
 })
 
-it("stops for an access check in _worker.js, unless the site is already public", async () => {
-  const guarded = { "index.html": "", "_worker.js": "new Response(null, { status: 403 })" }
-  const refusal = { code: 1, stderr: expect.stringContaining("checks access") }
-  const attempt = () => shoal(["deploy", write("guarded", guarded), "--server", node.http])
-  expect(await attempt()).toMatchObject(refusal)
+it.each([
+  ["site", { main: "public" }],
+  ["server", { static: "public", main: "server.js" }]
+])("serves an older version's asset only if no new rule may cover it: %s", async (kind, settings) => {
+  const name = `recent-${kind}`
+  const publish = (asset: string, more: object = {}) =>
+    deploy(write(`${asset}/${name}`, {
+      "function.json": json({ ...settings, name, ...more }),
+      "server.js": `require("node:http").createServer((_, res) => res.writeHead(404).end()).listen(process.env.PORT)`,
+      "public/index.html": asset,
+      [`public/assets/${asset}.js`]: asset
+    }))
+  const statusOf = async (live: string, asset: string): Promise<number> => {
+    await expect.poll(() => node.call(`/function/${name}/`)).toMatchObject({ body: live })
+    return (await node.call(`/function/${name}/assets/${asset}.js`)).status
+  }
+  const rules = { private: ["admin.*"] }
+  await publish("admin.3f2a9c1d")
+  await publish("app.1b2a9c1d")
+  expect(await statusOf("app.1b2a9c1d", "admin.3f2a9c1d")).toBe(200)
+  await publish("app.2b2a9c1d", rules)
+  expect(await statusOf("app.2b2a9c1d", "admin.3f2a9c1d")).toBe(404)
+  await publish("app.3b2a9c1d", rules)
+  expect(await statusOf("app.3b2a9c1d", "app.2b2a9c1d")).toBe(200)
 
-  await deploy(write("handler/guarded", { "index.js": listener }))
-  expect(await attempt()).toMatchObject(refusal)
+  write(`app.3b2a9c1d/${name}`, { ".surgeignore": "app.3*" })
+  await publish("app.3b2a9c1d", rules)
+  await expect.poll(() => statusOf("app.3b2a9c1d", "app.3b2a9c1d")).toBe(404)
+})
 
-  await deploy(write("open/guarded", { "index.html": "" }))
-  expect(await attempt()).toMatchObject({ ...refusal, code: 0 })
+it("sets NODE_ENV without a domain, unless the function does", async () => {
+  const code = { "index.js": "export default () => new Response(process.env.NODE_ENV)" }
+  await deploy(write("mode", code))
+  await deploy(write("own-mode", { ...code, "function.json": json({ env: { NODE_ENV: "staging" } }) }))
+  expect(await node.call("/function/mode")).toMatchObject({ body: "production" })
+  expect(await node.call("/function/own-mode")).toMatchObject({ body: "staging" })
+})
+
+it("gives a Worker on workerd more than its grace period to finish a task", async () => {
+  const folder = write("tasks", {
+    "function.json": json({ workerd: {}, graceMs: 500 }),
+    "wrangler.json": json({ name: "tasks", compatibility_date: "2025-06-01", main: "a.js" }),
+    "a.js": `import { waitUntil } from "cloudflare:workers"
+      export default { fetch() {
+        waitUntil(scheduler.wait(4000).then(() => console.log("task finished")))
+        return new Response("accepted")
+      } }`
+  })
+  await deploy(folder)
+  expect(await node.call("/function/tasks")).toMatchObject({ body: "accepted" })
+  await run("restart", "tasks", "--server", node.http)
+  await expect.poll(async () => (await shoal(["logs", "tasks", "--server", node.http])).stdout, { timeout: 15_000 })
+    .toContain("task finished")
 })
 
 it("gives a Worker the path of its route, on a domain and at its own URL", async () => {

@@ -3,22 +3,13 @@ import * as ScheduledCall from "../../../contract/protocol/ScheduledCall.ts"
 import * as WorkerdLink from "../../../contract/protocol/WorkerdLink.ts"
 import type { Routes } from "../Project.ts"
 import type { Fetcher } from "./Fetcher.ts"
+import * as Invocations from "./Invocations.ts"
 
 interface Env {
   readonly APP: Fetcher
   /** Serves the assets. Unless there are `ROUTES`, it also decides which requests go to the app. */
   readonly SITE?: Fetcher
   readonly ROUTES?: Routes
-  readonly USES_WAIT_UNTIL?: boolean
-}
-
-let lastResponseAt = -Infinity
-
-/** workerd neither waits for `waitUntil` work before it exits, nor tells whether there is any. */
-const awaitGrace = async ({ USES_WAIT_UNTIL }: Env, graceMs: number): Promise<Response> => {
-  const leftMs = lastResponseAt + graceMs - Date.now()
-  if (USES_WAIT_UNTIL === true && leftMs > 0) await new Promise((resolve) => setTimeout(resolve, leftMs))
-  return new Response(null, { status: 204 })
 }
 
 /** Matches a rule of `_routes.json`, in which a final slash is optional. */
@@ -64,7 +55,10 @@ const handle = async (request: Request, env: Env): Promise<Response> => {
   const header = (name: string): string | null => request.headers.get(name)
   if (/^\/+cdn-cgi(?:\/|$)/i.test(pathname)) {
     const fromNode = header(WorkerdLink.healthHeader)
-    if (pathname === WorkerdLink.gracePath && fromNode !== null) return awaitGrace(env, Number(fromNode))
+    if (pathname === WorkerdLink.gracePath && fromNode !== null) {
+      await Invocations.awaitIdle()
+      return new Response(null, { status: 204 })
+    }
     const isCheck = pathname === WorkerdLink.healthPath && fromNode !== null
     return isCheck ? new Response("ok") : new Response("Not Found", { status: 404 })
   }
@@ -81,7 +75,7 @@ const handle = async (request: Request, env: Env): Promise<Response> => {
   const clientAcceptEncoding = header("accept-encoding") ?? ""
   const init = { headers, redirect: "manual", cf: { clientAcceptEncoding } } as const
   return withAcceptedEncoding(
-    await targetOf(env, pathname).fetch(new Request(url, request), init).finally(() => lastResponseAt = Date.now()),
+    await targetOf(env, pathname).fetch(new Request(url, request), init),
     clientAcceptEncoding
   )
 }

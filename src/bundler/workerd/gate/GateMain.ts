@@ -2,10 +2,12 @@
  * network. */
 import * as Blobs from "./Blobs.ts"
 import * as Gate from "./Gate.ts"
+import * as Invocations from "./Invocations.ts"
 import * as KvAdapter from "./KvAdapter.ts"
 import * as Queries from "./Queries.ts"
 
 export default { fetch: Gate.fetch }
+export const invocations = { tailStream: Invocations.track }
 export const kv = { fetch: KvAdapter.fetch }
 export const blobs = { fetch: Blobs.fetch }
 export const queries = { fetch: Queries.fetch }

@@ -43,6 +43,8 @@ export interface AppSpec {
   /** How long the app may take to start listening. */
   readonly listenMs: number
   readonly graceMs: number
+  /** How long a Worker on workerd may take to finish its `waitUntil` tasks, before its grace period. */
+  readonly tasksMs?: number | undefined
   readonly volume?: Mount | undefined
 }
 
@@ -131,6 +133,8 @@ export type ToNode =
   /** The bytes of a `LoadMeter` report. */
   | { readonly _tag: "Load"; readonly id: number; readonly report: ReadonlyArray<number> }
   /** Sent when an instance's memory use has changed. */
+  /** The app listens on every network interface. */
+  | { readonly _tag: "Exposed"; readonly id: number }
   | { readonly _tag: "Memory"; readonly id: number; readonly mb: number }
   /** The process group of an app or a task, which the node kills if the supervisor dies. */
   | { readonly _tag: "Group"; readonly id: number; readonly pid: number }

@@ -328,6 +328,10 @@ export class ExecutorHost implements Host {
         worker.mayHaveTasks ||= message.line.work !== undefined
         return this.#options.onLine(worker, message.line)
       }
+      case "Exposed": {
+        const worker = this.#workers.get(message.id)
+        return void (worker && (worker.isExposed = true))
+      }
       case "Unsaved":
         return this.runtime === "process" ? this.#workers.get(message.id)?.unsaved.resolve(message.paths) : undefined
       case "Report":

@@ -70,6 +70,10 @@ export abstract class ExecutorInstance implements Executor.Instance {
     return this.worker.memoryMb || Executor.guessMemoryMb(this.spec)
   }
 
+  get isExposed(): boolean {
+    return this.worker.isExposed
+  }
+
   get unsaved(): Promise<ReadonlyArray<string>> {
     return this.worker.unsaved.promise
   }

@@ -324,7 +324,7 @@ export class ExecutorPool implements Executor.Executor {
     for (const text of warnings) this.#warn(worker, text)
 
     const { graceMs, startupMs } = this.#timesOf(spec)
-    worker.graceMs = graceMs
+    worker.graceMs = graceMs + (tasksMsOf(spec) ?? 0)
     worker.maxMemoryMb = 2 * spec.limits.memoryMb + 256
     worker.host.assign(worker.id, spec.limits.memoryMb)
 
@@ -442,7 +442,7 @@ export class ExecutorPool implements Executor.Executor {
 
   #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorWorker> {
     const { graceMs, startupMs: listenMs } = this.#timesOf(spec)
-    const app = { ...Control.originOf(spec), env, variables: spec.env, listenMs, graceMs }
+    const app = { ...Control.originOf(spec), env, variables: spec.env, listenMs, graceMs, tasksMs: tasksMsOf(spec) }
     return this.#hosts.supervise().spawnWorker(spec.limits.memoryMb, { nice: this.#settings.nice, isWarm: false }, app)
   }
 
@@ -481,6 +481,10 @@ export class ExecutorPool implements Executor.Executor {
     this.#settings.onLog(log)
   }
 }
+
+/** workerd does not report its `waitUntil` tasks, so its supervisor waits for them, for up to one call timeout. */
+const tasksMsOf = ({ limits, options }: Executor.StartSpec): number | undefined =>
+  options?.workerd === undefined ? undefined : limits.timeoutMs
 
 const isApp = ({ bundlePath }: Executor.StartSpec): boolean => Launch.isLaunchFile(bundlePath)
 

@@ -55,6 +55,7 @@ export class ExecutorWorker {
   reason: Executor.ExitReason | undefined
   /** How long the worker may take to exit once it is killed. */
   graceMs = 0
+  isExposed = false
   /** The latest sample. A function can forge it, so it is capped at `maxMemoryMb`. */
   memoryMb = 0
   maxMemoryMb = Infinity

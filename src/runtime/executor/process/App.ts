@@ -65,6 +65,7 @@ export class App {
   #claimClosed: Promise<unknown> | undefined
   #hasTimedOut = false
   #isReady = false
+  #exposure: Promise<void> | undefined
 
   constructor(options: Options) {
     this.#options = options
@@ -93,6 +94,7 @@ export class App {
   /** Reports the first data that the app writes outside its volume. Called once the app has started. */
   watchData(): void {
     const { id, send, volume } = this.#options
+    void this.#checkExposure() // A child of a Node.js app may have opened the port.
     void this.#data?.awaitUnsaved().then((paths) => {
       if (paths.length === 0) return
       const advice = UnsavedData.advise({ paths, volumes: volume?.paths ?? [] })
@@ -231,8 +233,18 @@ export class App {
     if (sandbox !== undefined) await PortOwner.verify(this.#port, leader ? ProcessGroup.membersOf(leader, 0) : [])
     this.#isReady = true
     Ports.checkProtocol(host, this.#port, this.#warn)
-    if (await Ports.isExposed(this.#port)) this.#warn(exposed)
+    await this.#checkExposure()
     if (!this.#stopping.signal.aborted) send({ _tag: "Listening", id, host, port: this.#port })
+  }
+
+  #checkExposure(): Promise<void> {
+    const { id, send } = this.#options
+    this.#exposure ??= Ports.isExposed(this.#port).then((isExposed) => {
+      if (!isExposed) return
+      this.#warn(exposed)
+      send({ _tag: "Exposed", id })
+    })
+    return this.#exposure
   }
 
   #spawn({ args, cwd, env }: CommandLine.Prepared): void {
@@ -283,10 +295,15 @@ export class App {
 
   async #terminate(): Promise<void> {
     const graceMs = this.#hasTimedOut ? BriefMs : this.#options.graceMs
-    const leftMs = this.#kind === "workerd" && this.#isReady
-      ? Math.max(BriefMs, await WorkerdHost.awaitGrace(Ports.loopback, this.#port, graceMs))
-      : graceMs
-    if (await this.#group?.stop(leftMs) === "killed" && !this.#hasTimedOut) {
+    if (this.#kind === "workerd" && this.#isReady) {
+      const { tasksMs = 0 } = this.#options
+      const isDone = await WorkerdHost.awaitTasks(this.#port, { graceMs, withinMs: Math.max(graceMs, tasksMs) })
+      if (!isDone) this.#output.writer.line("warn", "cut off waitUntil tasks that took longer than a call may")
+    }
+    if (
+      await this.#group?.stop(Math.max(graceMs, this.#kind === "workerd" ? BriefMs : 0)) === "killed" &&
+      !this.#hasTimedOut
+    ) {
       const text = `the app was killed because it was still running ${graceMs / 1000} s after SIGTERM`
       this.#output.writer.line("warn", `${text}; raise --shutdown-grace to give it more time`)
     }

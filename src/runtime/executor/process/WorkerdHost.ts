@@ -6,6 +6,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import * as WorkerdLink from "../../../contract/protocol/WorkerdLink.ts"
 import * as SystemError from "../../../os/SystemError.ts"
+import * as Ports from "./Ports.ts"
 
 type Environment = Readonly<Record<string, string>>
 
@@ -23,25 +24,20 @@ export const explainTimeout = (listenMs: number): string =>
   `the Worker did not start within ${Math.round(listenMs / 1000)} s, or another process still had its data open. ` +
   "For a long migration, raise --startup-timeout."
 
-/** Waits for the Worker's `waitUntil` work, and returns what is left of `graceMs`. */
-export const awaitGrace = (host: string, port: number, graceMs: number): Promise<number> =>
+/** Waits for the Worker's `waitUntil` tasks. Resolves to false if they take longer than `withinMs`. The gate of a stored
+ * version may be unable to count them, and then waits for `graceMs`. */
+export const awaitTasks = (
+  port: number,
+  { graceMs, withinMs }: Readonly<Record<"graceMs" | "withinMs", number>>
+): Promise<boolean> =>
   new Promise((resolve) => {
-    const deadline = performance.now() + graceMs
-    const done = (): void => resolve(deadline - performance.now())
+    const signal = AbortSignal.timeout(withinMs)
     const headers = { [WorkerdLink.healthHeader]: graceMs }
-    const request = {
-      host,
-      port,
-      path: WorkerdLink.gracePath,
-      headers,
-      agent: false,
-      signal: AbortSignal.timeout(graceMs)
-    }
+    const request = { host: Ports.loopback, port, path: WorkerdLink.gracePath, headers, agent: false, signal }
     // A Worker that cannot answer has exited, or has had its time.
-    process.getBuiltinModule("node:http").get(request, (response) => response.resume()).on("error", done).on(
-      "close",
-      done
-    )
+    const done = (): void => resolve(!signal.aborted)
+    process.getBuiltinModule("node:http").get(request, (response) => response.resume())
+      .on("error", done).on("close", done)
   })
 
 /** Flushes a file, and the directories between it and `root`. The path comes from a sandbox. */

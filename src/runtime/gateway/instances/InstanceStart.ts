@@ -1,8 +1,10 @@
 /** Starts one instance for an `InstancePool`: fetches its bundle and secrets, and makes room for it if necessary. */
+import * as DefaultEnv from "../../../contract/DefaultEnv.ts"
 import * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
 import type * as ProjectNames from "../../../contract/protocol/ProjectNames.ts"
 import * as Clock from "../../../os/Clock.ts"
+import * as DevMode from "../../../os/DevMode.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import type { Route } from "../../../platform/domains/DomainRecord.ts"
 import type { SecretInjector } from "../secrets/SecretInjector.ts"
@@ -98,6 +100,10 @@ const override = (env: Resources["env"], own: Resources["env"]): Resources["env"
   return { ...(own["SHOAL_SERVER"] ?? env["SHOAL_SERVER"]) === env["SHOAL_SERVER"] ? env : others, ...own }
 }
 
+/** Wrangler compiles `NODE_ENV` into a Worker, and a variable would replace the one in its configuration. */
+export const defaultEnvOf = ({ options }: Link.Version): Resources["env"] =>
+  DevMode.isOn || options?.workerd !== undefined ? {} : DefaultEnv.variables
+
 /** Returns the variables that keep a preview's calls within the preview, or undefined for any other version. */
 export const previewEnv = (
   { previewUrl }: Pick<Resources, "previewUrl">,
@@ -118,7 +124,10 @@ export const run = async (
   const { executor } = resources
   const { limits, name, options, version } = manifest
   const ofPreview = previewEnv(resources, manifest)
-  const env = override(ofPreview === undefined ? resources.env : await ofPreview, manifest.env)
+  const env = override(ofPreview === undefined ? resources.env : await ofPreview, {
+    ...defaultEnvOf(manifest),
+    ...manifest.env
+  })
   const bundlePath = await resources.bundle(manifest)
   const routes = options?.health === undefined ? [] : [...resources.routes.values()]
   const domains = [...deployed, ...routes.filter((route) => route.function === name).map(({ domain }) => domain)]

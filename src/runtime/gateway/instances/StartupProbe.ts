@@ -34,6 +34,8 @@ export interface Options {
   readonly masks: LogMasks | undefined
   /** Whether the catalog has a version. */
   readonly isKnown: (version: string) => boolean
+  /** Whether to refuse a new version that listens on every interface. One that was deployed before keeps running. */
+  readonly refusesExposed: boolean
 }
 
 export class StartupProbe {
@@ -178,11 +180,18 @@ export class StartupProbe {
         return failed(exit.kind, `it failed ${seconds} s after starting: ${exit.message}`, exit.exitCode)
       }
     }
+    if (started.isExposed === true && this.#options.refusesExposed && !isPrewarm && !isKnown(manifest.version)) {
+      return { ...refused("crashed", exposed), tookMs }
+    }
+
     const separation = dispatcher.local.executor.separations?.find(({ version }) => version === manifest.version)
     if (separation !== undefined) warnings.add(Group.describe(separation))
     return { _tag: "Started", tookMs, ...(warnings.size > 0 ? { warnings: [...warnings] } : {}) }
   }
 }
+
+const exposed = "it listens on every network interface of a public node, so visitors could bypass the gateway. " +
+  "Make it listen on $HOST (127.0.0.1). If a firewall closes all other ports, start the nodes with --app-ports firewalled"
 
 const retryableReasons: ReadonlySet<Executor.StartReason> = new Set(["host-crash", "stopped"])
 

@@ -13,7 +13,7 @@ import type * as Channel from "../../../os/Channel.ts"
 import * as Versions from "../../../platform/stored/Versions.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
-import { isInterrupted, previewEnv } from "../instances/InstanceStart.ts"
+import { defaultEnvOf, isInterrupted, previewEnv } from "../instances/InstanceStart.ts"
 import { OutputMask, OutputWatch } from "./OutputMask.ts"
 
 type Prepared = Pick<Executor.StartSpec, "env" | "volume">
@@ -114,7 +114,12 @@ export class TaskRelay {
     local.tasks.add(running)
 
     const use = async (values: Environment, masked: ReadonlyArray<string>) => {
-      const env = { ...await previewEnv(local, manifest) ?? local.env, ...manifest.env, ...values }
+      const env = {
+        ...await previewEnv(local, manifest) ?? local.env,
+        ...defaultEnvOf(manifest),
+        ...manifest.env,
+        ...values
+      }
       return volumes.use(manifest, kind, (volume) => start({ volume, env }, masked))
     }
     const started = secrets.start(manifest, use, onChange)
