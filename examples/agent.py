@@ -1,16 +1,14 @@
 """Sets a tag, sends an event, runs a query and watches membership through a local agent.
 
     shoal agent --http 127.0.0.1:8080 --on query:load=uptime
-    python3 examples/agent.py
+    TOKEN=$(shoal key token) python3 examples/agent.py
 """
 import json
 import os
 from urllib.request import ProxyHandler, Request, build_opener
 
 server = os.environ.get("SHOAL_SERVER", "http://127.0.0.1:8080")
-headers = {"Content-Type": "application/json"}
-if "TOKEN" in os.environ:  # from `shoal key token`
-    headers["Authorization"] = "Bearer " + os.environ["TOKEN"]
+headers = {"Content-Type": "application/json", "Authorization": "Bearer " + os.environ["TOKEN"]}
 opener = build_opener(ProxyHandler({}))
 
 

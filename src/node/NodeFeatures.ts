@@ -103,7 +103,7 @@ export const layer = <VolumesR, JobsA, JobsR, UpgradesE, UpgradesR, AcmeR>(
     andThen(OffsiteWatcher.layer),
     andThen(Layer.merge(MetricCleanup.layer, PreviewExpiry.layer)),
     andThen(Deployer.layer({ granted: config.grants?.map((_) => _.function) ?? [] })),
-    andThen(Health.layerDoctor({ requiresToken: config.adminAuth === "required" })),
+    andThen(Health.layerDoctor({ requiresToken: config.adminAuth !== "off" })),
     andThen(Admin.layer(options)),
     andThen(LinkServer.layer),
     andThen(NodeBackground.layer(gateway.link)),

@@ -7,6 +7,7 @@ import * as Layer from "effect/Layer"
 import * as Manifest from "../contract/Manifest.ts"
 import * as KvLink from "../contract/protocol/KvLink.ts"
 import * as KvNames from "../contract/protocol/KvNames.ts"
+import * as Target from "../contract/protocol/Target.ts"
 import { Catalog } from "../platform/catalog/Catalog.ts"
 import * as CatalogState from "../platform/catalog/CatalogState.ts"
 import { Kv } from "../platform/kv/Kv.ts"
@@ -52,7 +53,13 @@ const findNamespace = (catalog: Catalog["Service"], name: string): Lookup =>
     ? Effect.runSync(Effect.cached(Effect.as(warnOfBinding(catalog, name), name)))
     : Effect.fail(Operations.failure("invalid", `a namespace is FUNCTION/BINDING, or has ${KvNames.sharedRule}`))
 
-export const layer: Layer.Layer<Host | Platform, never, Catalog | Kv> = Layer.effectContext(Effect.gen(function*() {
+const fetchWith = (token: string | undefined): typeof fetch => (url, init) => {
+  const headers = new Headers(init?.headers)
+  if (token !== undefined) headers.set(Target.tokenHeader, token)
+  return fetch(url, { ...init, headers })
+}
+
+const make = Effect.fnUntraced(function*(token: string | undefined) {
   const catalog = yield* Catalog
   const store = yield* Kv
   const server = yield* DefaultServer
@@ -101,8 +108,12 @@ export const layer: Layer.Layer<Host | Platform, never, Catalog | Kv> = Layer.ef
     const lookup = name === null ? findNamespace(catalog, binding) : findBinding(catalog, name, binding)
     return NodeBinding.make(binding, { run: runIn(lookup), awaitChange: awaitIn(lookup) })
   })
-  const queue = Enqueue.connect({ ...Enqueue.own, server: () => server })
+  const queue = Enqueue.connect({ fetch: fetchWith(token), server: () => server })
   const platformOf = (name?: string) =>
     Platform.of({ name, server, ...queue, kv: (binding) => open(JSON.stringify([name, binding])) })
   return Context.make(Platform, platformOf()).pipe(Context.add(Host, { platformOf }))
-}))
+})
+
+/** `token` is the node's local token, with which the host app may act as any function. */
+export const layer = (token: string | undefined): Layer.Layer<Host | Platform, never, Catalog | Kv> =>
+  Layer.effectContext(make(token))

@@ -21,6 +21,7 @@ import * as Reexec from "../platform/upgrade/drivers/Reexec.ts"
 import type { GatewayThread } from "../runtime/gateway/GatewayThread.ts"
 import * as Node from "./Node.ts"
 import * as NodeShutdown from "./NodeShutdown.ts"
+import * as IsolationChoice from "./storage/IsolationChoice.ts"
 import type * as NodeUpgrades from "./upgrade/NodeUpgrades.ts"
 import * as OldLauncher from "./upgrade/OldLauncher.ts"
 import * as Resume from "./upgrade/Resume.ts"
@@ -52,12 +53,15 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       ...(launchInfo?.installed === undefined ? {} : { installed: launchInfo.installed })
     }
     InstalledPackage.setInstallation(home.installed.entry)
+    const installed = launchInfo === undefined ? undefined : home.installed.version
+    const isolationChoice = IsolationChoice.read(config, { homeDir: home.dataDir, installed })
     // A replacement node cannot become master until it has proved healthy.
-    const own = launched === undefined ? resumed.config : {
+    const role = launched === undefined ? resumed.config : {
       ...config,
       name: launched.name ?? config.name,
       eligible: false
     }
+    const own = { ...role, isolation: isolationChoice.isolation }
     const releases = own.releases === undefined ? undefined : (yield* loadUpgrades).of(own, {
       program,
       home,
@@ -92,6 +96,7 @@ export const run = (thread: GatewayThread): Run => (config, onReady, onListening
       isStandby: launched?.publicSockets !== undefined,
       pageToken: home.pageToken,
       homeDir: home.dataDir,
+      isolationChoice,
       onLeaving,
       isRestart: () => successor.next !== undefined,
       // Only a node that fails lets systemd close the public ports, so that visitors try another machine.

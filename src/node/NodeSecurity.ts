@@ -42,20 +42,13 @@ export const requireLoopback = (addresses: ReadonlyArray<Address>): Effect.Effec
   return exposed === undefined ? Effect.void : Effect.fail(new KeyNeeded({ address: formatAddress(exposed) }))
 }
 
-/** Reads or creates the local admin token in `directory` if the node requires authentication. Logs a warning if the
- * node has a cluster key but authentication is optional. */
+/** Reads or creates the local admin token in `directory`, unless authentication is off. */
 export const localToken = Effect.fnUntraced(function*(
-  { adminAuth = "optional" }: Pick<NodeConfig, "adminAuth">,
-  { directory, hasKey }: { readonly directory: string; readonly hasKey: boolean }
+  { adminAuth }: Pick<NodeConfig, "adminAuth">,
+  directory: string
 ): Effect.fn.Return<LocalToken.LocalToken | undefined, TokenFileError> {
-  if (adminAuth === "optional") {
-    if (hasKey) {
-      yield* Effect.logWarning(
-        "the admin API does not require a token on loopback addresses, so a local proxy could expose it to other machines; set --admin-auth required"
-      )
-    }
-    return undefined
-  }
+  if (adminAuth === "off") return undefined
+
   const file = LocalToken.fileIn(directory)
   yield* Effect.annotateLogs(Effect.logInfo("the admin API requires a token"), { file })
   return yield* Effect.tryPromise({

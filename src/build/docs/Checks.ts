@@ -2,7 +2,7 @@
 import type { CheckName } from "../../platform/health/doctor/CheckName.ts"
 
 export const descriptions: Readonly<Record<CheckName, { readonly fails?: string; readonly warns?: string }>> = {
-  "admin API": { warns: "Loopback requests need no token, although the cluster has a key." },
+  "admin API": { warns: "A node runs with `--admin-auth off`, although the cluster has a key." },
   "alerts": {
     fails: "The webhook or the heartbeat URL does not work.",
     warns: "A cluster of machines has no webhook."
@@ -47,7 +47,10 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
     warns:
       "A bug ended one of the node's background tasks in the last five minutes. The task restarts by itself, and the log has the stack trace."
   },
-  "isolation": { fails: "No sandbox can start.", warns: "Functions are exposed, but not isolated." },
+  "isolation": {
+    fails: "No sandbox can start.",
+    warns: "Functions are exposed, but not isolated, or an upgrade left isolation off."
+  },
   "jobs": { fails: "A function has dead jobs, or its jobs are five minutes behind." },
   "key": { fails: "Nodes use different cluster keys, or a rotation is unfinished." },
   "kv": {

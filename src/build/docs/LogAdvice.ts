@@ -69,8 +69,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ["the system clock", "Check that NTP is running."]
   ],
   "Keys and access": [
-    ["the admin API does not require a token", "Set `--admin-auth required`."],
-    ["this member's traffic is not encrypted", "Set a cluster key, or bind to loopback."],
+    ["cannot record the node's isolation", "Free some disk space, and restart the node."],
     [
       "the cluster key file is world-readable",
       "Run `chmod 600` on the file, and rotate the key if others could have read it."

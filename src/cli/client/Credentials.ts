@@ -1,11 +1,12 @@
 /** Authenticates client commands. If the user supplied no token or cluster key, the node's local token is used.
  *
- * Tokens are sent only to `/system/*`, never to a function. The local token is not cached: before each request, the
+ * Tokens are sent only to `/system/*`, and with a job or a call to a version, in a header that no function sees. The local token is not cached: before each request, the
  * node must prove that it already knows the token. A process that takes over the node's port therefore cannot
  * obtain the token. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { IncomingMessage } from "node:http"
+import * as Target from "../../contract/protocol/Target.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import type { CommandError } from "../Failure.ts"
 
@@ -71,11 +72,12 @@ export const authenticate = Effect.fnUntraced(function*<R extends Request>(
   request: R,
   send: Send<R>
 ): Effect.fn.Return<IncomingMessage, CommandError> {
-  if (!request.path.startsWith("/system/")) return yield* send(request)
+  const isCall = Target.isRestricted(request.path)
+  if (!isCall && !request.path.startsWith("/system/")) return yield* send(request)
+
+  const headerFor = (token: string) => isCall ? { [Target.tokenHeader]: token } : { authorization: `Bearer ${token}` }
   const sendWith = (token: string | undefined) =>
-    send(
-      token === undefined ? request : { ...request, headers: { authorization: `Bearer ${token}`, ...request.headers } }
-    )
+    send(token === undefined ? request : { ...request, headers: { ...headerFor(token), ...request.headers } })
   const given = yield* Credentials
   if (given !== undefined) return yield* Effect.andThen(given.beforeSend(server), sendWith(given.token))
   if (!canResend(request)) return yield* sendWith(yield* findLocalToken(send))

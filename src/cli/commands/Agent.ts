@@ -29,7 +29,7 @@ export const agent = Effect.fn("Agent.agent")(function*(flags: AgentFlags) {
   const http = flags.http ?? (env["SHOAL_AGENT_HTTP"] || undefined)
   // An agent has no default data directory.
   const resolved = NodeSettings.resolve({
-    flags: { ...flags, http: http ?? "127.0.0.1:0" },
+    flags: { ...flags, http: http ?? "127.0.0.1:0", isolation: "off" },
     env,
     file,
     hostname,

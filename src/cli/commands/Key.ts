@@ -61,8 +61,8 @@ export const token = Effect.fn("Key.token")(function*(flags: Flags) {
   if (token === undefined) {
     return yield* new CommandError({
       message: `no key was given, and no readable token file was found for the node at ${server.origin}`,
-      remedy: "Pass the cluster key with --key-file FILE or SHOAL_KEY. For a node with --admin-auth required, " +
-        "you can instead run this command on the node's machine, as root or as the user that runs the node."
+      remedy: "Pass the cluster key with --key-file FILE or SHOAL_KEY, " +
+        "or run this command on the node's machine, as root or as the user that runs the node."
     })
   }
   yield* Inspect.report(flags, { token }, token)

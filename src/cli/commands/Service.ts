@@ -10,10 +10,12 @@ import process from "node:process"
 import * as ClusterKey from "../../library/membership/ClusterKey.ts"
 import * as Endpoint from "../../library/settings/Endpoint.ts"
 import * as NodeIsolation from "../../node/gateway/NodeIsolation.ts"
+import * as IsolationChoice from "../../node/storage/IsolationChoice.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as Interfaces from "../../os/net/Interfaces.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as TextFile from "../../os/text/TextFile.ts"
+import type { NodeConfig } from "../../platform/config/NodeConfig.ts"
 import type * as NodeSettings from "../../platform/config/NodeSettings.ts"
 import { CommandError, fromSettings, UsageError } from "../Failure.ts"
 import * as KeyOption from "../input/KeyOption.ts"
@@ -134,6 +136,9 @@ const checkDataMove = Effect.fnUntraced(function*(isIsolated: boolean) {
   })
 })
 
+const isolationOf = (config: NodeConfig): "off" | "required" =>
+  IsolationChoice.read(config, { homeDir: dataDir }).isolation
+
 const describe = ({ config }: ServicePlan.Plan): string => {
   const ports = [config.public, config.publicTls].flatMap((address) => address?.port ?? [])
   const server = config.http.port === 8080 && config.http.host === "127.0.0.1"
@@ -158,7 +163,7 @@ export const install = Effect.fn("Service.install")(
     const file = yield* configuration(path)
     const input = { flags, env, file, home, hostname, version, addressOn: Interfaces.find, textOf: TextFile.readSync }
     const plan = yield* Effect.mapError(
-      Effect.fromResult(ServicePlan.make(input, [process.execPath, entry])),
+      Effect.fromResult(ServicePlan.make(input, [process.execPath, entry], isolationOf)),
       (message) => new UsageError({ message })
     )
     if (plan.config.isolation === "required") {

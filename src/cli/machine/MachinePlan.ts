@@ -3,6 +3,7 @@ import * as Equal from "effect/Equal"
 import * as Result from "effect/Result"
 import * as Struct from "effect/Struct"
 import * as Endpoint from "../../library/settings/Endpoint.ts"
+import type { NodeConfig } from "../../platform/config/NodeConfig.ts"
 import * as NodeSettings from "../../platform/config/NodeSettings.ts"
 import { perMachine } from "../../platform/config/SharedSettings.ts"
 import { CommandError, usage, type UsageError } from "../Failure.ts"
@@ -44,7 +45,7 @@ export interface Plan {
   readonly isChanged: boolean
 }
 
-const defaults: Values = { public: ":80", "public-tls": ":443", isolation: "required" }
+const defaults: Values = { public: ":80", "public-tls": ":443" }
 const maxSeeds = 8
 
 const isAny = (host: string): boolean => /^(?:0\.0\.0\.0|[0:]*|\*)$/.test(host)
@@ -132,10 +133,12 @@ const resolve = ({ given, own }: Input, base: Values) => {
   const off = (["public", "publicTls"] as const).filter((key) => given.flags[key] === "none")
   const values = Struct.omit(file.values, off.map((key) => key === "public" ? key : "public-tls"))
   const flags = { ...Struct.omit(given.flags, off), ...addGrants(given, values["grant"]) }
+  // An installed node without the setting is older than its default, and keeps running without isolation.
+  const isolationOf = own.keys.length > 0 ? ({ isolation = "off" }: NodeConfig) => isolation : undefined
   return Result.flatMap(
-    ServicePlan.make({ ...input, flags, file: { ...file, values } }, []),
+    ServicePlan.make({ ...input, flags, file: { ...file, values } }, [], isolationOf),
     // The plan's own configuration lacks the ports that it assigned.
-    ({ values }) => ServicePlan.make({ ...input, flags: {}, env: {}, file: { ...file, values } }, [])
+    ({ values }) => ServicePlan.make({ ...input, flags: {}, env: {}, file: { ...file, values } }, [], isolationOf)
   )
 }
 

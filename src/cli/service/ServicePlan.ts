@@ -2,6 +2,7 @@
 import * as Record from "effect/Record"
 import * as Result from "effect/Result"
 import * as Endpoint from "../../library/settings/Endpoint.ts"
+import * as IsolationSettings from "../../platform/config/IsolationSettings.ts"
 import * as NodeSettings from "../../platform/config/NodeSettings.ts"
 import { settings } from "../../platform/config/SettingTable.ts"
 import * as SystemdUnits from "./SystemdUnits.ts"
@@ -53,10 +54,16 @@ const checkSockets = (config: NodeSettings.UpConfig): string | undefined => {
   return undefined
 }
 
-/** Builds the installation plan. `command` holds the paths of the Node.js executable and the CLI's entry point. */
-export const make = (input: NodeSettings.Input, command: ReadonlyArray<string>): Result.Result<Plan, string> =>
+/** Builds the installation plan. `command` holds the paths of the Node.js executable and the CLI's entry point.
+ * `isolationOf` decides as the node will, because the units depend on it. */
+export const make = (
+  input: NodeSettings.Input,
+  command: ReadonlyArray<string>,
+  isolationOf: typeof IsolationSettings.resolve = IsolationSettings.resolve
+): Result.Result<Plan, string> =>
   Result.gen(function*() {
-    const config = yield* NodeSettings.resolve({ ...input, keyed: true, home: "/" })
+    const resolved = yield* NodeSettings.resolve({ ...input, keyed: true, home: "/" })
+    const config = { ...resolved, isolation: isolationOf(resolved) }
     const problem = checkSockets(config)
     if (problem !== undefined) return yield* Result.fail(problem)
     const unreachable = command.find((path) => hidden.test(path))
@@ -76,6 +83,7 @@ export const make = (input: NodeSettings.Input, command: ReadonlyArray<string>):
       ...(config.acme?.ca === undefined ? {} : { "acme-ca": config.acme.ca }),
       ...(config.releases?.key === undefined ? {} : { "release-key": config.releases.key })
     }
-    const values = { ...fixPeerPorts(given["bind"]), ...given, ...contents }
+    const isolation = config.isolation === "required" ? { isolation: config.isolation } : {}
+    const values = { ...fixPeerPorts(given["bind"]), ...given, ...contents, ...isolation }
     return { config, values, units: SystemdUnits.render(command, config) }
   })

@@ -59,7 +59,7 @@ const writablePaths = ({ grants = [] }: Settings): string =>
   grants.filter(({ writable }) => writable === true)
     .map(({ path }) => `ReadWritePaths=${JSON.stringify(`-${path}`).replaceAll("%", "%%")}\n`).join("")
 
-const upFlags = "--admin-auth required --config ${CREDENTIALS_DIRECTORY}/node.json " +
+const upFlags = "--config ${CREDENTIALS_DIRECTORY}/node.json " +
   "--key-file ${CREDENTIALS_DIRECTORY}/cluster.key --data-dir ${STATE_DIRECTORY}"
 
 const serviceUnit = (command: ReadonlyArray<string>, settings: Settings): string =>

@@ -308,9 +308,6 @@ export interface Executor {
   readonly members?: number
   onWork?: ((from: Pick<StartSpec, "name" | "version">, report: WorkReport) => void) | undefined
   groupListener?: Group.Listener | undefined
-  /** Makes all present and future Node.js instances reach `SHOAL_SERVER` through the local listener. Each replies with
-   * the client ports of its open connections to the HTTP listener, once its event loop is free. */
-  useLocalListener?(): ReadonlyArray<Promise<ReadonlyArray<number>>>
   /** Stops all instances and host processes and cleans up after them. */
   close(): Promise<void>
 }

@@ -42,6 +42,11 @@ export const isLimited = (grant: Grant | undefined): grant is Grant =>
 export const covers = (grant: Grant | undefined, resource: Resource, name: string): boolean =>
   grant?.[resource]?.includes(name) ?? (resource !== "namespaces" || !isLimited(grant))
 
+/** Enqueueing a job or calling a version requires the same access as deploying the function, because a handler trusts its
+ * jobs, and an old version may lack a fix. */
+export const mayCall = (grant: Grant | undefined, name: string): boolean =>
+  hasScope(grant, "deploy") && covers(grant, "functions", name)
+
 /** A token that lists functions reaches a project only if it names that too. */
 export const coversProject = (grant: Grant | undefined, { name, preview }: Owner): boolean => {
   if (grant?.functions === undefined) return true

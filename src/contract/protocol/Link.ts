@@ -78,6 +78,8 @@ export interface Functions {
   readonly delayedBy?: string | undefined
   /** Why the cluster rejects this node. While it is set, the node is not ready and accepts only its local token. */
   readonly rejection?: string | undefined
+  /** True during an upgrade from 0.11.0, until it is final. */
+  readonly isMixed?: boolean | undefined
   /** The current canary nodes, if any. */
   readonly canaries?: Canaries | undefined
   /** A sequence number that is acknowledged once the gateway has applied the update. */

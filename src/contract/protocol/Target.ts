@@ -14,6 +14,15 @@ export interface Target {
 export const prefix = "/function/"
 export const asyncPrefix = "/async-function/"
 
+/** Carries a token in place of `Authorization`, which then belongs to the function. */
+export const tokenHeader = "x-shoal-token"
+
+export const isVersion = (ref: string | undefined): boolean => ref?.startsWith("@") === true
+
+/** Whether a URL enqueues a job or names a version, which only an instance or a token may do. */
+export const isRestricted = (url: string): boolean =>
+  url.startsWith(asyncPrefix) || (url.startsWith(prefix) && isVersion(parse(url)?.ref))
+
 /** Formats a name and reference as they appear in a URL. */
 export const format = (name: string, ref: string | undefined): string =>
   ref === undefined ? name : ref.startsWith("@") ? name + ref : `${name}:${ref}`

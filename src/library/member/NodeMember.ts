@@ -28,6 +28,7 @@ import * as MemberConfig from "../settings/MemberConfig.ts"
 import type { Key } from "../settings/MemberSettings.ts"
 import * as MemberTable from "../settings/MemberTable.ts"
 import * as Installation from "./Installation.ts"
+import * as LoopbackOnly from "./LoopbackOnly.ts"
 import * as MemberCore from "./MemberCore.ts"
 import * as MemberSecurity from "./MemberSecurity.ts"
 import * as SocketTransport from "./SocketTransport.ts"
@@ -36,9 +37,12 @@ import * as SocketTransport from "./SocketTransport.ts"
 export interface Options extends Omit<MembershipOptions, "bind" | "metadata"> {
   /** The `host:port` to listen on for UDP and TCP. Port 0 selects a free port. Default: "127.0.0.1:7946". */
   readonly bind?: string | undefined
-  /** Up to 8 cluster keys. The first key is used for encryption, and any key can decrypt. By default, traffic is not
-   * encrypted. */
+  /** Up to 8 cluster keys. The first key is used for encryption, and any key can decrypt. Without a key, the member
+   * listens only on loopback. */
   readonly keys?: ReadonlyArray<Key> | undefined
+  /** Whether a member without a key may listen on other addresses. Anyone who can reach them can join the cluster and
+   * read its state, so set it only on a private, encrypted network. Default: false. */
+  readonly allowUnencrypted?: boolean | undefined
   /** Key-value pairs visible to all members; see `Tags.of` for typed tags. Tags and service names together are
    * limited to about 400 bytes. */
   readonly tags?: TagOptions.Given | undefined
@@ -53,9 +57,10 @@ export interface Options extends Omit<MembershipOptions, "bind" | "metadata"> {
 export type Services = Membership.Membership | Transport
 
 const defaultBind = "127.0.0.1:7946"
+const keyRemedy = "set `keys` on every member, or `allowUnencrypted: true` on a network that is already encrypted"
 
 const make = Effect.fnUntraced(function*(
-  { bind = defaultBind, keys = [], release, tags = {}, ...options }: Options
+  { allowUnencrypted = false, bind = defaultBind, keys = [], release, tags = {}, ...options }: Options
 ): Effect.fn.Return<Context.Context<Services>, InvalidConfig | TransportError, Scope.Scope> {
   const given = yield* Effect.fromResult(
     Result.mapError(KeySettings.parse(keys), (problem) => new InvalidConfig({ field: "keys", problem }))
@@ -68,15 +73,14 @@ const make = Effect.fnUntraced(function*(
     Effect.fromResult(Discovery.parseAddress(bind, { anyPort: true })),
     ({ problem }) => new InvalidConfig({ field: "bind", problem })
   )
-  if (keyring === undefined && !Endpoint.isLoopback(address.host)) {
-    yield* Effect.annotateLogs(
-      Effect.logWarning(
-        "this member's traffic is not encrypted, so anyone on its network can read messages and join the cluster; set the `keys` option on every member"
-      ),
-      { bind }
-    )
+  const isRestricted = keyring === undefined && allowUnencrypted !== true
+  if (isRestricted && !Endpoint.isLoopback(address.host)) {
+    return yield* new InvalidConfig({ field: "bind", problem: LoopbackOnly.explain(address, keyRemedy) })
   }
-  const sockets = SocketTransport.make(tcp)
+
+  // `Roles` and `PeerRpc` open listeners of their own.
+  const unrestricted = SocketTransport.make(tcp)
+  const sockets = isRestricted ? LoopbackOnly.restrict(unrestricted, keyRemedy) : unrestricted
   const transport = Context.make(Transport, options.datagramOnly === true ? datagramOnly(sockets) : sockets)
   const around = keyring === undefined ? transport : Context.add(transport, Keyring, keyring)
   const member = yield* Effect.provideContext(Layer.build(MemberCore.layer({ ...options, bind, metadata })), around)

@@ -69,11 +69,11 @@ const tokensOf = (ring: Ring): ReadonlyArray<string> =>
 /** Listens until the scope closes, and returns the bound address. */
 export const start = Effect.fnUntraced(function*(options: Options) {
   const { adminAuth, dataDir, http, keyring, membership } = options
-  const directory = dataDir ?? (adminAuth === "required" ? yield* temporaryDirectory : "")
+  const directory = dataDir ?? (adminAuth === "off" ? "" : yield* temporaryDirectory)
   const metrics = { reject: ignore }
   const relay = new AdminRelay({
     link: yield* connect(yield* AgentAdmin.make(options)),
-    localToken: yield* NodeSecurity.localToken(options, { directory, hasKey: keyring !== undefined }),
+    localToken: yield* NodeSecurity.localToken(options, directory),
     keyTokens: keyring && (() => tokensOf(keyring.ring)),
     bound: new Set([http.host]),
     adminMs: 30_000,

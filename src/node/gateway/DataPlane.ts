@@ -8,6 +8,7 @@ import type { Isolation } from "../../contract/protocol/Isolation.ts"
 import { SettingsError } from "../../library/settings/SettingsError.ts"
 import type { Sockets } from "../../os/process/ServiceManager.ts"
 import * as SystemError from "../../os/SystemError.ts"
+import * as IsolationSettings from "../../platform/config/IsolationSettings.ts"
 import type { NodeConfig } from "../../platform/config/NodeConfig.ts"
 import type { LogStore } from "../../platform/telemetry/logs/LogStore.ts"
 import * as NodeLogger from "../../platform/telemetry/logs/NodeLogger.ts"
@@ -32,6 +33,8 @@ export class GatewayEnded extends Schema.TaggedError<GatewayEnded>()("GatewayEnd
 
 export interface DataPlane extends Gateway.Gateway {
   readonly link: GatewayLink
+  /** The local admin token, unless authentication is off. */
+  readonly token: string | undefined
   readonly isolation: Isolation | undefined
   readonly failed: Effect.Effect<never, GatewayEnded>
   /** The interval between OpenTelemetry metric exports, or undefined if metric export is disabled. */
@@ -49,7 +52,7 @@ const isolate = (thread: GatewayThread, isolation: Isolation): Effect.Effect<voi
   Effect.tryPromise({
     try: () => thread.isolate(isolation),
     catch: (error) =>
-      new SettingsError({ reason: "usage", message: `--isolation required: ${(error as Error).message}` })
+      new SettingsError({ reason: "usage", message: IsolationSettings.explainFailure(SystemError.messageOf(error)) })
   })
 
 export const make = Effect.fnUntraced(function*(options: {
@@ -74,10 +77,7 @@ export const make = Effect.fnUntraced(function*(options: {
   if (options.isolation !== undefined) yield* isolate(thread, options.isolation)
   const context = yield* Effect.context<never>()
   const runFork = Effect.runForkWith(context)
-  const localToken = yield* NodeSecurity.localToken(config, {
-    directory: options.homeDir ?? config.dataDir,
-    hasKey: security.keyring !== undefined
-  })
+  const localToken = yield* NodeSecurity.localToken(config, options.homeDir ?? config.dataDir)
   const telemetry = yield* NodeTelemetry.start(config)
   const gateway = yield* Effect.acquireRelease(
     Effect.tryPromise({
@@ -121,6 +121,7 @@ export const make = Effect.fnUntraced(function*(options: {
   return {
     ...gateway,
     failed,
+    token: localToken?.token,
     isolation: options.isolation,
     link: thread.link,
     exportIntervalMs: NodeTelemetry.exportIntervalMs(telemetry)

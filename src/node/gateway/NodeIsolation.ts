@@ -12,7 +12,7 @@ import * as Problems from "../../library/actor/Problems.ts"
 import { keyAdvice } from "../../library/settings/Setting.ts"
 import { SettingsError } from "../../library/settings/SettingsError.ts"
 import * as SystemError from "../../os/SystemError.ts"
-import { formatGrant } from "../../platform/config/IsolationSettings.ts"
+import { explainFailure, formatGrant } from "../../platform/config/IsolationSettings.ts"
 import type { NodeConfig, PathGrant } from "../../platform/config/NodeConfig.ts"
 import * as SystemMounts from "../../runtime/executor/sandbox/SystemMounts.ts"
 import * as CacheDirectory from "../storage/CacheDirectory.ts"
@@ -84,7 +84,7 @@ export const prepare = Effect.fnUntraced(function*(
 ): Effect.fn.Return<Isolation, SettingsError> {
   if (!hasKey) {
     return yield* refuse(
-      `--isolation required: without a cluster key, any function could join the cluster over loopback; ${keyAdvice}`
+      explainFailure(`without a cluster key, any function could join the cluster over loopback; ${keyAdvice}`)
     )
   }
   const cache = CacheDirectory.locate({ dataDir, grants })

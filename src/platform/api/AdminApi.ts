@@ -542,8 +542,7 @@ export class Api
         title: "Shoal",
         version: "1",
         description:
-          "Manages a cluster through any of its nodes. Requests require a bearer token from `shoal token create` or `shoal key token`. " +
-          "Local programs can omit it if the node listens on loopback and runs without `--admin-auth required`.",
+          "Manages a cluster through any of its nodes. Requests require a bearer token from `shoal token create` or `shoal key token`.",
         servers: [{ url: "http://127.0.0.1:8080", description: "The default address of a local node" }],
         transform: (spec) => ({
           ...spec,

@@ -10,7 +10,9 @@ import * as Latch from "effect/Latch"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import type * as Link from "../../contract/protocol/Link.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as CatalogState from "./CatalogState.ts"
+import * as FeatureGate from "./FeatureGate.ts"
 
 export const batchSize = 256
 
@@ -215,6 +217,7 @@ export class CatalogFeed {
     for (const waiting of reader.waiting) if (!changed.has(waiting.name)) waiting.batch ??= batch
     const whole = this.isComplete && reader.isWhole && changed.size === 0
     const canaries = canariesOf(this.state)
+    const isMixed = !FeatureGate.isOpen({ view: { members: [] }, state: this.state }, FeatureLevel.v10)
     const delay = this.isComplete || this.delayedBy === undefined ? {} : { delayedBy: this.delayedBy }
     return {
       functions,
@@ -223,6 +226,7 @@ export class CatalogFeed {
       piece: batch,
       ...delay,
       ...(this.rejection !== undefined && { rejection: this.rejection }),
+      ...(isMixed && { isMixed }),
       ...(canaries && { canaries }),
       ...(values.length > 0 && { values })
     }

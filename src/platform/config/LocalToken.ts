@@ -72,10 +72,14 @@ const prove = (
 ): string =>
   Crypto.createHmac("sha256", token).update(`${host.replace(/^::ffff:/, "")} ${port} ${challenge}`).digest("base64url")
 
+/** A visitor behind a proxy could use neither the path nor the proof, but need not learn where the data is. */
+const isForwarded = (headers: IncomingHttpHeaders): boolean =>
+  ["forwarded", "via", "x-real-ip", "x-forwarded-for", "origin"].some((name) => name in headers)
+
 /** Builds the response headers for a challenge from a local client. Returns no headers for any other request. */
 export const offer = ({ file, token }: LocalToken, { headers, socket }: Message): ReadonlyArray<string> => {
   const challenge = headers["x-shoal-challenge"]
-  if (typeof challenge !== "string" || !isSameMachine(socket)) return []
+  if (typeof challenge !== "string" || !isSameMachine(socket) || isForwarded(headers)) return []
   const proof = prove(token, { challenge, host: socket.localAddress, port: socket.localPort })
   return ["X-Shoal-Token-File", Buffer.from(file).toString("base64url"), "X-Shoal-Token-Proof", proof]
 }

@@ -26,8 +26,7 @@ export interface NodeConfig {
   readonly join: ReadonlyArray<string>
   /** The listen address for function calls and the admin API. Port 0 picks a free port. */
   readonly http: Address
-  /** The listen address for public HTTP traffic to your domains. An empty host means all interfaces. Setting this field
-   * or `publicTls` forces `adminAuth` to `required`. Default: none. */
+  /** The listen address for public HTTP traffic to your domains. An empty host means all interfaces. Default: none. */
   readonly public?: Address | undefined
   /** Like `public`, but for HTTPS. It needs a cluster key. Default: none. */
   readonly publicTls?: Address | undefined
@@ -84,12 +83,13 @@ export interface NodeConfig {
    * address, a subnet such as `10.0.0.0/8`, `loopback` or `none`. By default, proxies on loopback are trusted, but the
    * host that they forward is ignored. */
   readonly trustProxy?: ReadonlyArray<string> | undefined
-  /** Whether local admin API requests need a token. With `optional` (the default), programs that connect directly
-   * over loopback need no token. With `required`, which is recommended in production, every request needs a token,
-   * and the node stores a token in the `admin-token` file in its data directory. */
-  readonly adminAuth?: "optional" | "required" | undefined
-  /** With `required`, each function runs in its own sandbox, and `adminAuth` is `required` too. This needs Linux,
-   * bubblewrap and a cluster key. The node does not start without them. Default: `off`. */
+  /** Whether the admin API, jobs and calls to a version need a token. The node stores one in the `admin-token` file in
+   * its data directory. With `off`, every function and program on the machine has full access, so it needs a loopback
+   * `http` address, and neither a public listener nor isolation. Default: `required`. */
+  readonly adminAuth?: "required" | "off" | undefined
+  /** With `required`, each function runs in its own sandbox. This needs Linux, bubblewrap and a cluster key, and the node
+   * does not start without them. Default: `required` with a public listener or any address but loopback, and otherwise
+   * `off`. */
   readonly isolation?: "off" | "required" | undefined
   /** Host paths that isolated functions may use. Default: none. */
   readonly grants?: ReadonlyArray<PathGrant> | undefined

@@ -5,6 +5,8 @@ import type * as Handler from "../../library/hooks/Handler.ts"
 import * as MemberConfig from "../../library/settings/MemberConfig.ts"
 import { each, oneOf } from "../../library/settings/Setting.ts"
 import * as SettingReader from "../../library/settings/SettingReader.ts"
+import * as AdminAuth from "./AdminAuth.ts"
+import * as IsolationSettings from "./IsolationSettings.ts"
 import type { Acme, NodeConfig, Releases } from "./NodeConfig.ts"
 import * as PublicSettings from "./PublicSettings.ts"
 import { type Key, rows } from "./SettingTable.ts"
@@ -39,7 +41,6 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
     yield* checkPublic(input)
     const fields = yield* readFields(input)
     yield* MemberConfig.checkAdvertise(input, fields)
-    yield* checkIsolation(input, fields)
     const name = fields.name ?? (yield* MemberConfig.defaultName(input, fields.bind))
     const peerDefault = { ...fields.bind, port: 0 }
     const config: UpConfig = {
@@ -56,7 +57,8 @@ export const resolve = (input: Input): Result.Result<UpConfig, string> =>
       ...yield* readAcme(input),
       ...yield* readReleases(input)
     }
-    return PublicSettings.secure(config)
+    yield* checkSecurity(input, config)
+    return config
   })
 
 /** The settings of `Node.layerFromEnv`. */
@@ -68,10 +70,7 @@ const checkPublic = (input: Input): Result.Result<void, string> => {
   if (domain !== undefined && listener === undefined) {
     return Result.fail(`${domain}: the admin domain is served over HTTPS; add --public-tls :443`)
   }
-  const auth = lookUp(input, "adminAuth")
-  return listener !== undefined && auth?.texts.at(-1) === "optional"
-    ? Result.fail(`${auth.from}: must be "required" on a node with a public listener (${listener})`)
-    : Result.void
+  return Result.void
 }
 
 /** Has no effect without --trust-proxy, because the public listeners then trust no proxy. */
@@ -87,18 +86,12 @@ const addProxyHeaders = (
   })
 }
 
-const checkIsolation = (input: Input, { grants, isolation }: Fields): Result.Result<void, string> => {
-  if (isolation === undefined) {
-    return grants === undefined
-      ? Result.void
-      : Result.fail(`${sourceOf(input, "grant")}: this setting requires --isolation required`)
+const checkSecurity = (input: Input, config: NodeConfig): Result.Result<void, string> => {
+  if (config.grants !== undefined && IsolationSettings.resolve(config) === "off") {
+    return Result.fail(`${sourceOf(input, "grant")}: this setting requires --isolation required`)
   }
-  const auth = lookUp(input, "adminAuth")
-  return auth?.texts.at(-1) === "optional"
-    ? Result.fail(
-      `${auth.from}: must be "required" on a node that isolates functions (${sourceOf(input, "isolation")})`
-    )
-    : Result.void
+  const conflict = AdminAuth.findConflict(config)
+  return conflict === undefined ? Result.void : Result.fail(`${sourceOf(input, "adminAuth")}: ${conflict}`)
 }
 
 const defaultDataDir = ({ home }: Input, name: string): Result.Result<string, string> =>

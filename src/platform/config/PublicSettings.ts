@@ -4,7 +4,6 @@ import { type Endpoint, isNetwork } from "../../library/settings/Endpoint.ts"
 import * as MemberSettings from "../../library/settings/MemberSettings.ts"
 import { keyAdvice, type Parser } from "../../library/settings/Setting.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
-import type { NodeConfig } from "./NodeConfig.ts"
 
 /** Parses `:PORT` or `PORT`. The empty host stands for all interfaces, over both IPv4 and IPv6. */
 export const parseBarePort = (text: string): Endpoint | undefined => {
@@ -43,10 +42,3 @@ export const parseAdminDomain = (text: string): Result.Result<string, string> =>
         ? Result.fail(`"${text}" must be a single host name, without a wildcard or a path`)
         : Result.succeed(host)
   )
-
-/** Makes admin tokens mandatory on a node that has a public listener or isolates functions. Otherwise, loopback
- * requests would need no token, so a function could call the admin API, or a visitor could trick it into doing so. */
-export const secure = <C extends NodeConfig>(config: C): C =>
-  config.public === undefined && config.publicTls === undefined && config.isolation !== "required"
-    ? config
-    : { ...config, adminAuth: "required" }

@@ -9,6 +9,7 @@ import * as MemberSettings from "../../library/settings/MemberSettings.ts"
 import { logLevels, rows as member, type SettingName } from "../../library/settings/MemberTable.ts"
 import { choice, type Context, dayMs, duration, each, namesOf, path, type Row } from "../../library/settings/Setting.ts"
 import * as AcmeSettings from "./AcmeSettings.ts"
+import * as AdminAuth from "./AdminAuth.ts"
 import * as IsolationSettings from "./IsolationSettings.ts"
 import { maxLingerMs, type NodeConfig } from "./NodeConfig.ts"
 import * as PublicSettings from "./PublicSettings.ts"
@@ -49,12 +50,12 @@ export const rows = {
   },
   public: {
     usage: "--public [HOST]:PORT",
-    description: "Serve domains to the internet over HTTP, usually on :80; implies --admin-auth required",
+    description: "Serve domains to the internet over HTTP, usually on :80",
     parse: PublicSettings.address
   },
   publicTls: {
     usage: "--public-tls [HOST]:PORT",
-    description: "Serve domains to the internet over HTTPS, usually on :443; implies --admin-auth required",
+    description: "Serve domains to the internet over HTTPS, usually on :443",
     parse: PublicSettings.tlsAddress
   },
   adminDomain: {
@@ -86,19 +87,18 @@ export const rows = {
   },
   adminAuth: {
     usage: "--admin-auth MODE",
-    description: "Whether local admin API requests need a token: optional or required (recommended in production)",
-    default: "optional",
-    parse: choice({ optional: undefined, required: "required" }),
-    inherit: ({ adminAuth }) => adminAuth === "required" ? adminAuth : undefined
+    description: "Whether the admin API, jobs and calls to a version need a token: required, or off on loopback",
+    default: "required",
+    parse: AdminAuth.parse,
+    inherit: ({ adminAuth = "required" }) => adminAuth
   },
   isolation: {
     usage: "--isolation MODE",
     description:
-      "Whether each function runs in its own sandbox: off or required (needs Linux, bubblewrap and a cluster key; " +
-      "implies --admin-auth required)",
-    default: "off",
-    parse: choice({ off: undefined, required: "required" }),
-    inherit: ({ isolation }) => isolation === "required" ? isolation : undefined
+      "Whether each function runs in its own sandbox: required (needs Linux, bubblewrap and a cluster key) or off",
+    defaultText: "required if other machines can call the node",
+    parse: choice({ off: "off", required: "required" }),
+    inherit: ({ isolation }) => isolation
   },
   grant: {
     usage: "--grant FUNCTION=PATH[:rw]",

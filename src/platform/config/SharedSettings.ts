@@ -22,7 +22,9 @@ const textOf = (value: unknown): string => {
 
 /** Describes a node's shared settings by flag, without passwords. A setting that is not set is empty, and one that does
  * not apply to the node is missing. */
-export const describe = (config: NodeConfig): Readonly<Record<string, string>> => {
+export const describe = (given: NodeConfig): Readonly<Record<string, string>> => {
+  // Nodes of 0.11.0 describe `off` as not set.
+  const config = { ...given, isolation: given.isolation === "off" ? undefined : given.isolation }
   const fields = new Map(Object.entries(config))
   const isPublic = (config.public ?? config.publicTls) !== undefined
   return Object.fromEntries(

@@ -1,4 +1,5 @@
 /** Reads what earlier releases left in a node's data directory. */
+import { existsSync } from "node:fs"
 import * as Fs from "node:fs/promises"
 import * as Path from "node:path"
 import * as Floor from "../../library/cluster/state/Floor.ts"
@@ -6,6 +7,10 @@ import * as Floor from "../../library/cluster/state/Floor.ts"
 /** The contents of the `version` file. They all have the same files: releases from 0.5.0 to 0.11.0 wrote 2 while the
  * cluster had a volume, and otherwise 1 or nothing. */
 export const formats: ReadonlyArray<string> = ["", "1", "2"]
+
+/** Whether a node of any release has run in a directory. After an upgrade, its state may be in the second slot. */
+export const hasState = (root: string): boolean =>
+  ["membership", "cluster", "records", "served.json"].some((name) => existsSync(Path.join(root, name)))
 
 interface Served {
   readonly version: string

@@ -18,10 +18,8 @@ import type { ConnectionLimit } from "./http/ConnectionLimit.ts"
 import { advertisedKeepAliveMs } from "./http/HttpServer.ts"
 import type { Listeners } from "./http/Listeners.ts"
 import * as InstanceStop from "./instances/InstanceStop.ts"
-import type { Slot } from "./instances/Slot.ts"
 import type { Log } from "./Log.ts"
 import { PendingWork } from "./PendingWork.ts"
-import { PortServers } from "./PortServers.ts"
 import * as QuietMoment from "./QuietMoment.ts"
 
 /** How long to wait for peers to confirm that they have stopped forwarding. */
@@ -39,8 +37,6 @@ export const searchMs = 60_000
 const volumeSearchMs = 5000
 /** An app that has had no call for this long is unlikely to get one while it stops. */
 const unusedMs = 5000
-/** How long an instance without a call has to switch to the local listener. */
-const switchMs = 5000
 const pollMs = 20
 const maxNamed = 10
 
@@ -65,7 +61,6 @@ export type Departure = "before-drain" | "after-drain"
 export class Drain {
   readonly #parts: Parts
   readonly #work: PendingWork
-  readonly #servers: PortServers
   /** Set once the node has wound down. */
   #search: { readonly since: number; readonly departure: Departure } | undefined
   /** A subscription that opens after this time gets no drain time, or its client could reconnect forever. */
@@ -75,7 +70,6 @@ export class Drain {
   constructor(parts: Parts) {
     this.#parts = parts
     this.#work = new PendingWork(parts)
-    this.#servers = new PortServers({ ...parts, work: this.#work, isLate: (call) => this.#isLate(call) })
   }
 
   /** Keeps serving until the slow work has ended. Returns at once if the node's calls can go elsewhere. */
@@ -91,9 +85,7 @@ export class Drain {
     // Clients cannot reconnect to a socket that closes, so all of their streams get the drain time.
     if (!listeners.isShared) dispatcher.closingUntil = this.#lateAt = now()
     this.#logPending()
-    if (!listeners.isShared) await this.#closeListeners(lingerMs)
-    // Idle connections are about to be closed. Behind a firewall, instances keep the HTTP listener while it is open.
-    else if (await listeners.isLocalReachable()) await this.#useLocalListener()
+    if (!listeners.isShared) this.#closeListeners(lingerMs)
     await this.#finishClosing()
     const since = now()
     this.#search = { since, departure: hasVolumes ? "after-drain" : "before-drain" }
@@ -117,19 +109,12 @@ export class Drain {
       await this.#announce()
       await this.#linger(lingerMs)
       this.#logPending()
-      await this.#closeListeners(lingerMs)
+      this.#closeListeners(lingerMs)
     } else {
       const searchedMs = now() - this.#search.since
       if (this.#search.departure === "before-drain") await this.#announce()
-      await this.#useLocalListener()
-      await this.#stopEarly(() => true)
-      if (listeners.isShared) await this.#servers.outlast()
+      await this.#stopEarly()
       if (!await this.#awaitQuiet(now() - Math.min(searchedMs, searchMs / 2))) this.#logBusy()
-      if (listeners.isShared && this.#servers.needListener) {
-        listeners.public?.stop()
-        await this.#announce()
-        await this.#servers.outlast()
-      }
       listeners.stop()
       dispatcher.closingUntil = Infinity
       this.#idleMs = Math.min(this.#idleMs, QuietMoment.requestMs)
@@ -175,36 +160,12 @@ export class Drain {
     await this.#until(() => this.#work.listClients().length === 0 || now() >= until)
   }
 
-  async #closeListeners(lingerMs: number): Promise<void> {
-    const { dispatcher, listeners, now } = this.#parts
-    listeners.public?.stop()
-    await this.#useLocalListener()
-    if (!listeners.isShared) {
-      this.#lateAt = Math.min(this.#lateAt, now())
-      if (dispatcher.hasLeft) await this.#stopEarly(({ hasEventLoop }) => !hasEventLoop)
-      await this.#servers.outlast()
-    }
+  #closeListeners(lingerMs: number): void {
+    const { listeners, now } = this.#parts
+    if (!listeners.isShared) this.#lateAt = Math.min(this.#lateAt, now())
     listeners.stop()
     const sharedMs = listeners.isYielded ? handoverIdleMs : QuietMoment.requestMs
     this.#idleMs = listeners.isShared ? sharedMs : Math.min(lingerMs, QuietMoment.requestMs)
-  }
-
-  /** Makes the Node.js instances independent of the HTTP listener. One that is in a long synchronous step would continue
-   * its call before it reads the message, so this waits for its reply while any earlier call is running. */
-  async #useLocalListener(): Promise<void> {
-    const { dispatcher, now } = this.#parts
-    const began = now()
-    const replies = dispatcher.local.executor.useLocalListener?.() ?? []
-
-    let unanswered = replies.length
-    const adopt = (ports: ReadonlySet<number>): void => {
-      unanswered--
-      if (ports.size > 0) this.#work.listClients().forEach((client) => client.adopt?.(ports))
-    }
-    for (const reply of replies) void reply.then((ports) => adopt(new Set(ports)))
-
-    const isEarlier = (call: Call): boolean => call.arrivedAt <= began && !this.#isLate(call)
-    await this.#until(() => unanswered === 0 || (now() > began + switchMs && !this.#work.listCalls().some(isEarlier)))
   }
 
   #isLate(call: Call): boolean {
@@ -212,14 +173,14 @@ export class Drain {
   }
 
   /** An app may take long to exit, so those that no visitor needs here stop while the listeners are still open. */
-  async #stopEarly(isSelected: (slot: Slot) => boolean): Promise<void> {
+  async #stopEarly(): Promise<void> {
     const { dispatcher, now } = this.#parts
     const apps = [...dispatcher.pools.values()].filter(({ isApp }) => isApp)
     const exits = apps.flatMap((pool) => {
       const isCovered = !pool.isSticky && pool.queue.size === 0 && pool.balancer.pickHealthy([]) !== undefined
       // `Moves.vacate` stops a single instance once it belongs on another node, and then starts it there.
       const isUnused = now() - pool.usedAt >= unusedMs && pool.manifest.options?.singleInstance !== true
-      return pool.slots.filter((slot) => isSelected(slot) && slot.connections === 0)
+      return pool.slots.filter((slot) => slot.connections === 0)
         .filter((slot) => isCovered || (isUnused && slot.inflight === 0))
         .map((slot) => pool.retire(slot, "the node is stopping"))
     })

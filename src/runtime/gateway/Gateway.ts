@@ -25,6 +25,7 @@ import { ConnectionLimit } from "./http/ConnectionLimit.ts"
 import { type Address, listen, type Listener, Listeners, type Public } from "./http/Listeners.ts"
 import { Spool } from "./http/Spool.ts"
 import { Capacity, measurePools } from "./instances/Capacity.ts"
+import * as InstanceStart from "./instances/InstanceStart.ts"
 import * as ScalingPolicy from "./instances/ScalingPolicy.ts"
 import { StartupProbe } from "./instances/StartupProbe.ts"
 import { KvAccess } from "./kv/KvAccess.ts"
@@ -125,8 +126,8 @@ export interface Gateway {
   /** Returns the listener that clients connect to. After `takeAddress`, this is the shared socket. Except on Windows,
    * the listener's file descriptor can be passed to a child process. */
   readonly served: () => Listener
-  /** Starts accepting connections on a socket shared by another process. New instances receive the socket's address
-   * as `SHOAL_SERVER`. Safe to call more than once. Rejects if the socket cannot be used. */
+  /** Starts accepting connections on a socket shared by another process. Safe to call more than once. Rejects
+   * if the socket cannot be used. */
   takeAddress(descriptor: number): Promise<Listener>
   /** Stops accepting connections on the shared socket, so that the other process receives them all. Call this before
    * draining. */
@@ -249,6 +250,8 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     explainNotReady: () => explainNotReady(known, executor, peers),
     canRoute: () => known.view && known.catalog && known.rejection === undefined,
     explainRejection: () => known.rejection,
+    ownerOf: (token) => kv.ownerOf(token),
+    isMixed: () => known.isMixed === true,
     isYielded: () => listeners.isYielded,
     holdUntil: http.descriptor === undefined ? undefined : clock.now() + holdMs
   })
@@ -319,6 +322,7 @@ interface ControlState {
   /** Why the catalog is not ready. */
   delayedBy?: string | undefined
   rejection?: string | undefined
+  isMixed?: boolean | undefined
   /** Whether the executor has ever started a worker. */
   executor: boolean
   epoch: number
@@ -373,6 +377,7 @@ const makeHandlers = (
       if (isDivided) updateCanaries()
       known.delayedBy = change.delayedBy
       known.rejection = change.rejection
+      known.isMixed = change.isMixed
       if (!change.whole) return
       if (!known.catalog && router.functions.versions.size > 0) dispatcher.local.catchUp()
       known.catalog = true
@@ -446,16 +451,18 @@ interface Opened {
 
 const startServing = async (parts: Parts, { bound, data, http, publicListeners }: Opened): Promise<Gateway> => {
   const { connectionLimit, link, listener, listeners, peers, dispatcher, sweeper } = parts
+  const local = await listeners.openLocal()
+  dispatcher.local.env = InstanceStart.serverEnv(urlOf(local))
+  dispatcher.local.previewUrl = async (preview) => urlOf(await listeners.openPreview(preview))
+
   let served = http
-  const serve = async (address: Listener): Promise<Listener> => {
+  const serve = (address: Listener): Listener => {
     bound.add(address.host)
     const host = address.host === "0.0.0.0" ? "127.0.0.1" : address.host === "::" ? "::1" : address.host
-    const local = await listeners.openLocal(host)
-    dispatcher.local.env = { SHOAL_SERVER: urlOf({ host, port: address.port }), SHOAL_LOCAL_SERVER: urlOf(local) }
-    dispatcher.local.previewUrl = async (preview) => urlOf(await listeners.openLocal(host, preview))
+    parts.router.hosts = { local: formatAddress(local), http: formatAddress({ host, port: address.port }) }
     return served = address
   }
-  await serve(http)
+  serve(http)
   const drain = new Drain.Drain(parts)
   link.handle(makeHandlers(parts))
   sweeper.start()
@@ -492,4 +499,6 @@ const startServing = async (parts: Parts, { bound, data, http, publicListeners }
   }
 }
 
-const urlOf = ({ host, port }: Address): string => `http://${host.includes(":") ? `[${host}]` : host}:${port}`
+const formatAddress = ({ host, port }: Address): string => `${host.includes(":") ? `[${host}]` : host}:${port}`
+
+const urlOf = (address: Address): string => `http://${formatAddress(address)}`

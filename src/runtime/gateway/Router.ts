@@ -8,6 +8,7 @@ import * as Clock from "../../os/Clock.ts"
 import type { Route } from "../../platform/domains/DomainRecord.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
 import { AdminRelay, type Options as AdminOptions } from "./admin/AdminRelay.ts"
+import { CallAccess, type Options as AccessOptions } from "./admin/CallAccess.ts"
 import * as Dashboard from "./admin/Dashboard.ts"
 import type { Body } from "./dispatch/Body.ts"
 import * as Canaries from "./dispatch/Canaries.ts"
@@ -21,6 +22,7 @@ import type * as Exchange from "./http/Exchange.ts"
 import * as Headers from "./http/Headers.ts"
 import { HttpCall, type Options as CallOptions } from "./http/HttpCall.ts"
 import * as HttpServer from "./http/HttpServer.ts"
+import * as LocalAlias from "./http/LocalAlias.ts"
 import * as TrustedProxies from "./http/TrustedProxies.ts"
 import { WebSocketCall } from "./http/WebSocketCall.ts"
 import * as Mount from "./ingress/Mount.ts"
@@ -48,7 +50,11 @@ export interface Settings extends AdminAccess.Settings {
 }
 
 export interface Options
-  extends Settings, Omit<AdminOptions, "server">, Pick<RequestLogOptions, "masks" | "onRequests">
+  extends
+    Settings,
+    Omit<AdminOptions, "server">,
+    Omit<AccessOptions, "access">,
+    Pick<RequestLogOptions, "masks" | "onRequests">
 {
   readonly self: string
   readonly metrics: GatewayMetrics
@@ -91,10 +97,13 @@ export class Router {
   readonly routes = new RouteTable()
   readonly withJobs: LazyJobs.LazyJobs
   readonly requests: RequestLog
+  /** Set once the listeners are open. */
+  hosts: LocalAlias.Hosts | undefined
   readonly #options: Options
   readonly #trust: Caller.Trust
   readonly #grants = Cors.make()
   readonly #admin: AdminRelay
+  readonly #access: CallAccess
   #sites: Promise<StaticSites> | undefined
   /** Calls waiting for the node to become ready. Undefined when calls are dispatched immediately. */
   #held: Array<Exchange.Exchange<Exchange.ResponseSink>> | undefined
@@ -111,6 +120,7 @@ export class Router {
       accessTokens: this.values.view("token"),
       server: () => options.dispatcher.local.env["SHOAL_SERVER"] ?? ""
     })
+    this.#access = new CallAccess({ ...options, access: this.#admin.access })
     this.requests = new RequestLog({
       ...options,
       clock: options.dispatcher,
@@ -161,6 +171,7 @@ export class Router {
 
   /** The entry point for function calls. A call passes `#invoke`, `#admit`, `#serve` and `#call`, in that order. */
   acceptCall(exchange: Exchange.Exchange<Exchange.ResponseSink>): void {
+    LocalAlias.apply(exchange, this.hosts)
     if (this.#held === undefined) this.#invoke(exchange, exchange.url)
     else this.#held.push(exchange)
   }
@@ -169,7 +180,7 @@ export class Router {
     const { url } = exchange
     const host = hostOf(exchange)
     // A function's domain may match this node's host name. Never send admin requests or their tokens to a function.
-    const isOperator = url.startsWith(adminPrefix) && this.#admin.hasValidToken(exchange)
+    const isOperator = url.startsWith(adminPrefix) && this.#admin.access.hasValidToken(exchange)
     if (!isOperator && this.routes.resolve(host, url) !== undefined) return this.acceptCall(exchange)
     this.acceptOperator(exchange)
   }
@@ -233,6 +244,7 @@ export class Router {
     }
     if (resolution === undefined) return this.#rejectUnknownHost(exchange, arrivedAt, isPublic)
     if (target === undefined) return this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
+    if (!this.#access.admit(exchange, target)) return
 
     const chosen = this.#choose(exchange, target)
     if (chosen !== undefined) return this.#admit(exchange, { target, arrivedAt, ...chosen })
@@ -352,7 +364,8 @@ export class Router {
     }
     if (exchange.hasBody && !this.#takeBody(exchange, wanted, make)) return
 
-    const { headers: sent, caller } = this.#identifyCaller(exchange)
+    const { headers: received, caller } = this.#identifyCaller(exchange)
+    const sent = this.#access.removeToken(exchange, target, received)
     if (exchange.visit !== undefined) exchange.visit.client = caller?.client
     if (caller === undefined) {
       return this.#reject(exchange, arrivedAt, "bad-request", { message: "the Host header is invalid" })

@@ -1,5 +1,4 @@
-/** Validates the body of a `WorkflowJob`. Any caller of the async route can send one, and a job that kept failing would
- * be retried for good. */
+/** Validates the body of a `WorkflowJob`. A job that kept failing would be retried for good. */
 import * as Schema from "effect/Schema"
 import type { Message } from "./Execution.ts"
 import { checkAddress, checkEvent } from "./Executions.ts"

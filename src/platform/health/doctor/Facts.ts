@@ -77,7 +77,7 @@ export interface Facts extends Local {
   readonly machines?: ReadonlyArray<string>
   readonly reports?: ReadonlyArray<Report>
   readonly replication: Replication
-  /** Whether the node runs with `--admin-auth required`. */
+  /** False if the node runs with `--admin-auth off`. */
   readonly requiresToken?: boolean | undefined
   /** The keys installed on each node, or undefined if the cluster has no key. */
   readonly keys: ReadonlyArray<Keys> | undefined

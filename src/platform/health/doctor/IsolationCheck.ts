@@ -12,7 +12,7 @@ interface Node {
   readonly exposure?: Exposure | undefined
 }
 
-/** Isolation is optional, so the result is at most a warning. There is none if nothing calls for isolation. */
+/** An operator may turn isolation off, so the result is at most a warning. There is none if nothing calls for isolation. */
 export const examine = (
   nodes: ReadonlyArray<Node>,
   tokens: ReadonlyArray<Pick<Listed, "scope" | "status">>

@@ -11,8 +11,6 @@ export type Query =
   | { readonly _tag: "IsIdle" | "IsDormant"; readonly member?: number }
   /** Asks for a function's `Executor.Tasks`, as two numbers with a space between them. */
   | { readonly _tag: "CountTasks"; readonly member?: number }
-  /** Calls `LocalServer.activate`, and ends with its result. It may precede the first `Load`. */
-  | { readonly _tag: "UseLocalListener" }
 
 /** The answers to `IsIdle` and `IsDormant`. */
 export const yes = "yes"

@@ -13,7 +13,6 @@ import * as Disposal from "../guest/Disposal.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as Handler from "../guest/Handler.ts"
 import * as HandlerDetection from "../guest/HandlerDetection.ts"
-import * as LocalServer from "../guest/LocalServer.ts"
 import { NodeConnection } from "../guest/NodeConnection.ts"
 import * as Queries from "../guest/Queries.ts"
 import * as Priority from "../host/Priority.ts"
@@ -98,7 +97,6 @@ export class GroupServer implements GroupedFunction.Group {
 
   #onRequest(stream: Mux.MuxStream, request: Requests.ToGroup): void {
     if (request._tag === "Load") {
-      LocalServer.route(request.start.env)
       return this.#queueLoad(new GroupedFunction.GroupedFunction(request.member, request.start, this, stream), stream)
     }
 

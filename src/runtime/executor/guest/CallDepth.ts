@@ -21,7 +21,8 @@ export const headersFor = (path: unknown): ReadonlyArray<readonly [string, strin
   return [[header, String(head.depth + 1)], ...traced]
 }
 
-interface Outgoing {
+export interface Outgoing {
+  readonly origin?: unknown
   readonly path?: unknown
   readonly headers?: unknown
   readonly addHeader?: unknown
@@ -30,7 +31,7 @@ interface Outgoing {
   readonly headersSent?: unknown
 }
 
-const requestOf = (message: unknown): Outgoing =>
+export const requestOf = (message: unknown): Outgoing =>
   typeof message === "object" && message !== null && "request" in message && typeof message.request === "object"
     ? message.request ?? {}
     : {}

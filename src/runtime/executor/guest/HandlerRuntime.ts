@@ -26,11 +26,11 @@ import * as LazyRequest from "./LazyRequest.ts"
 import * as LazyResponse from "./LazyResponse.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
 import * as LocalDomains from "./LocalDomains.ts"
-import * as LocalServer from "./LocalServer.ts"
 import * as LogCapture from "./LogCapture.ts"
 import { RequestBody } from "./RequestBody.ts"
 import * as Shutdown from "./Shutdown.ts"
 import * as Uncaught from "./Uncaught.ts"
+import * as WorkflowProof from "./WorkflowProof.ts"
 
 export interface Options extends Control.Boot {
   /** The Unix socket to listen on. */
@@ -99,7 +99,7 @@ export const install = ({ isDev, nice }: Control.Boot, sink: LogCapture.Sink): v
   LazyRequest.install()
   LazyResponse.install()
   CallDepth.install()
-  LocalServer.install()
+  WorkflowProof.install()
   if (isDev === true) LocalDomains.install()
   Disposal.install()
   FetchedResponse.install()

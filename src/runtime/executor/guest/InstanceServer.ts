@@ -12,7 +12,6 @@ import * as StackTraces from "../StackTraces.ts"
 import { Call, countTasks } from "./Call.ts"
 import * as Handler from "./Handler.ts"
 import * as HandlerDetection from "./HandlerDetection.ts"
-import * as LocalServer from "./LocalServer.ts"
 import { NodeConnection, type Options as ConnectionOptions } from "./NodeConnection.ts"
 import * as Queries from "./Queries.ts"
 
@@ -108,7 +107,6 @@ export class InstanceServer implements Queries.Subject {
 
   async #load(stream: Mux.MuxStream, head: Control.StartHead): Promise<void> {
     this.#starting = stream
-    LocalServer.route(head.env)
 
     try {
       const handler = await this.#options.load(head, stream)

@@ -1,7 +1,6 @@
 /** Answers the node's queries, for a separate instance and for a group alike. */
 import type * as Executor from "../../../contract/protocol/Executor.ts"
 import * as Requests from "../channel/Requests.ts"
-import * as LocalServer from "./LocalServer.ts"
 
 /** The function that a query is about. */
 export interface Subject {
@@ -15,8 +14,6 @@ export interface Subject {
 /** Returns the trailer of the response. `subject` is undefined for a member that has been unloaded. */
 export const answer = (query: Requests.Query, subject: Subject | undefined): Uint8Array => {
   switch (query._tag) {
-    case "UseLocalListener":
-      return LocalServer.activate()
     case "IsIdle":
       // An unloaded member has no work left to wait for.
       return encode(subject?.isIdle ?? true)

@@ -29,7 +29,6 @@ import { Hosts } from "./Hosts.ts"
 import { InstanceLimit, type System } from "./InstanceLimit.ts"
 import * as InstanceLoader from "./InstanceLoader.ts"
 import type * as Launcher from "./Launcher.ts"
-import { LocalSwitch } from "./LocalSwitch.ts"
 import { MemoryBudget, type Resident } from "./MemoryBudget.ts"
 import * as NodeCheck from "./NodeCheck.ts"
 import { Quarantine } from "./Quarantine.ts"
@@ -116,7 +115,6 @@ export class ExecutorPool implements Executor.Executor {
   readonly #queue: StartQueue
   readonly #quarantine: Quarantine
   readonly #cpu: CpuWatch
-  readonly #localSwitch = new LocalSwitch()
   #compileCache: CompileCache | undefined
   #groups: Groups | undefined
   /** The number of starts that have no worker yet. */
@@ -248,7 +246,6 @@ export class ExecutorPool implements Executor.Executor {
       ...this.#settings,
       clock: this.#clock,
       hosts: this.#hosts,
-      localSwitch: this.#localSwitch,
       memory: this.memory,
       locate: (name, path) => this.#locate(name, path),
       hasGrant: (name) => this.#sandboxes?.hasGrant(name) === true,
@@ -287,10 +284,6 @@ export class ExecutorPool implements Executor.Executor {
     return run(spec, { ...this.#settings, ...this.#timesOf(spec), memory: this.memory, supervisor })
   }
 
-  useLocalListener(): ReadonlyArray<Promise<ReadonlyArray<number>>> {
-    return this.#localSwitch.turnOn()
-  }
-
   async close(): Promise<void> {
     this.#closed = true
     this.#queue.close()
@@ -316,7 +309,6 @@ export class ExecutorPool implements Executor.Executor {
 
     const tenant = { spec: provide(worker, spec), id: nextId(spec.name) }
     this.#tenants.set(worker, tenant)
-    this.#localSwitch.add(worker)
     void worker.exited.then(() => {
       this.#tenants.delete(worker)
       this.#spares.noteExit()

@@ -17,11 +17,11 @@ import type { Handler } from "../guest/Handler.ts"
 import * as HandlerDetection from "../guest/HandlerDetection.ts"
 import { InstanceServer } from "../guest/InstanceServer.ts"
 import * as ListenInterceptor from "../guest/ListenInterceptor.ts"
-import * as LocalServer from "../guest/LocalServer.ts"
 import * as LogCapture from "../guest/LogCapture.ts"
 import * as ScheduledHandler from "../guest/ScheduledHandler.ts"
 import * as Shutdown from "../guest/Shutdown.ts"
 import * as Uncaught from "../guest/Uncaught.ts"
+import * as WorkflowProof from "../guest/WorkflowProof.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as ServerChoice from "./ServerChoice.ts"
 
@@ -87,7 +87,7 @@ export const serve = async (options: Options): Promise<void> => {
     isRejectionFatal: () => options.launch.script !== undefined && performance.now() - loadedAt < Lifecycle.stableMs
   })
   CallDepth.install()
-  LocalServer.install()
+  WorkflowProof.install()
   Disposal.install()
   ChildProcesses.install((child) => post({ _tag: "Child", ...child }))
   FetchedResponse.install()

@@ -20,7 +20,7 @@ const sharedMemoryBytes = 64 * 1024 * 1024
 const install = "install bubblewrap 0.6 or later (apt install bubblewrap, or dnf install bubblewrap)"
 
 const find = async (): Promise<Pick<Profile, "program" | "isLegacy">> => {
-  if (process.platform !== "linux") throw new Error("it works only on Linux; remove --isolation on this node")
+  if (process.platform !== "linux") throw new Error("it works only on Linux")
   const program = (process.env["PATH"] ?? "/usr/local/bin:/usr/bin:/bin").split(":")
     .map((directory) => Path.join(directory, "bwrap")).find((path) => Path.isAbsolute(path) && Fs.existsSync(path))
   if (program === undefined) throw new Error(`bwrap is not in PATH; ${install}`)

@@ -1,15 +1,15 @@
-/** Authenticates requests to `/system/*`.
+/** Authenticates requests to `/system/*`, and the calls that `CallAccess` restricts.
  *
  * Three kinds of token give full access: a token derived from a cluster key, the node's local token, and a dashboard
- * token. An access token gives only what its grant allows. Local programs that connect directly need no token, unless
- * the node runs with `--admin-auth required`. */
+ * token. An access token gives only what its grant allows. Every request needs a token, unless the node runs with
+ * `--admin-auth off`. */
 import * as Crypto from "node:crypto"
-import type { Socket } from "node:net"
 import * as Grant from "../../../contract/protocol/Grant.ts"
+import * as Target from "../../../contract/protocol/Target.ts"
 import * as LocalToken from "../../../platform/config/LocalToken.ts"
 import type { Credential } from "../../../platform/tokens/TokenRecord.ts"
 import * as TokenText from "../../../platform/tokens/TokenText.ts"
-import type { Exchange } from "../http/Exchange.ts"
+import type * as Http from "../http/Exchange.ts"
 import type { GatewayMetrics } from "../metrics/GatewayMetrics.ts"
 import * as AdminGuard from "./AdminGuard.ts"
 import * as DashboardAccess from "./DashboardAccess.ts"
@@ -17,7 +17,7 @@ import * as DashboardAccess from "./DashboardAccess.ts"
 export interface Settings {
   /** The secret from which dashboard tokens are derived. Defaults to a random value. */
   readonly pageToken?: string | undefined
-  /** Set if the node runs with `--admin-auth required`, in which case every request needs a token. */
+  /** Undefined only if the node runs with `--admin-auth off`. */
   readonly localToken?: LocalToken.LocalToken | undefined
 }
 
@@ -35,11 +35,23 @@ export interface Options extends Settings {
   readonly metrics: Pick<GatewayMetrics, "reject">
 }
 
-/** The maximum number of connections that can be queued for the reverse proxy check. */
-const maxLookups = 256
+type Exchange = Http.Exchange<Http.ResponseSink>
 
-const bearer = ({ request }: Exchange): string | undefined =>
+/** A request that may go ahead. Without a grant, it has full access. */
+export interface Allowed {
+  readonly grant?: Grant.Grant | undefined
+}
+
+const bearerOf = ({ request }: Exchange): string | undefined =>
   /^Bearer ([A-Za-z0-9_-]{1,100})$/i.exec(request.headers.authorization ?? "")?.[1]
+
+const bearer = (exchange: Exchange): string | undefined => {
+  const own = exchange.request.headers[Target.tokenHeader]
+  return own === undefined ? bearerOf(exchange) : /^[A-Za-z0-9_-]{1,100}$/.exec(String(own))?.[0]
+}
+
+const hasCredentials = ({ request: { headers } }: Exchange): boolean =>
+  (headers[Target.tokenHeader] ?? headers.authorization) !== undefined
 
 const accessTokenOf = (exchange: Exchange): string | undefined => {
   const token = bearer(exchange)
@@ -52,9 +64,6 @@ const equals = (given: string | undefined, own: string | undefined): boolean =>
 export class AdminAccess {
   readonly #options: Options
   readonly #seed: string
-  readonly #proxies = new WeakMap<Socket, Promise<string | undefined>>()
-  #lastLookup: Promise<unknown> = Promise.resolve()
-  #lookups = 0
   #hasBeenReady = false
 
   constructor(options: Options) {
@@ -62,23 +71,41 @@ export class AdminAccess {
     this.#seed = options.pageToken ?? DashboardAccess.make()
   }
 
-  /** Calls `proceed` if the request is allowed, and responds with an error otherwise. */
-  check(exchange: Exchange, proceed: (grant?: Grant.Grant) => void): void {
-    const rejection = this.#explainRejection(exchange)
-    if (rejection !== undefined) {
-      return exchange.error("unavailable", { message: `only this node's local token is accepted: ${rejection}` })
-    }
+  /** Returns undefined once it has responded with an error. `subject` names what the request has asked for. */
+  check(exchange: Exchange, subject: string): Allowed | undefined {
+    const delay = this.#explainDelay(exchange)
+    if (delay !== undefined) return void exchange.error("unavailable", { message: delay })
+
+    const verdict = this.#authenticate(exchange)
+    if (typeof verdict !== "string") return verdict
+
+    // The CLI asks for the local token's file with a request that fails, which is not counted as a rejection.
+    const { localToken, metrics } = this.#options
+    const offer = localToken === undefined ? [] : LocalToken.offer(localToken, exchange.request)
+    if (offer.length === 0) metrics.reject("guard")
+    return void exchange.error("forbidden", { message: `${subject} needs a token: ${verdict}` }, offer)
+  }
+
+  /** Returns the reason if the request is refused. */
+  #authenticate(exchange: Exchange): Allowed | string {
     const accessToken = accessTokenOf(exchange)
-    if (accessToken !== undefined) return this.#checkAccessToken(exchange, accessToken, proceed)
-    if (this.hasValidToken(exchange)) return proceed()
-    if (this.isRevoked(exchange)) return this.#reject(exchange, "the supplied token does not match any cluster key")
+    if (accessToken !== undefined) {
+      const grant = this.#verify(accessToken)
+      return typeof grant === "string" ? grant : { grant }
+    }
+    if (this.hasValidToken(exchange)) return {}
+    if (this.isRevoked(exchange)) return "the supplied token does not match any cluster key"
+
     const { bound, localToken } = this.#options
-    if (localToken !== undefined) return this.#demand(exchange, localToken)
+    if (localToken !== undefined) {
+      return hasCredentials(exchange)
+        ? "the supplied token is not valid for this node"
+        : "send one from `shoal token create` or `shoal key token` as a bearer token"
+    }
+
     const { authority, request } = exchange
     const headers = authority === undefined ? request.headers : { ...request.headers, host: authority }
-    const refusal = AdminGuard.refusal({ remote: request.socket.remoteAddress ?? "", headers, bound })
-    if (refusal !== undefined) return this.#reject(exchange, refusal)
-    this.#ifDirect(exchange, proceed)
+    return AdminGuard.refusal({ headers, bound }) ?? {}
   }
 
   /** A node that the cluster rejects cannot know which keys and tokens have been revoked. */
@@ -90,12 +117,14 @@ export class AdminAccess {
 
   /** A starting node accepts no access tokens until it has synced with the cluster. Its stored records may be stale, so
    * a revoked token could still look valid. */
-  #checkAccessToken(exchange: Exchange, token: string, proceed: (grant: Grant.Grant) => void): void {
-    const delay = this.#hasBeenReady ? undefined : this.#options.explainNotReady?.()
-    if (delay !== undefined) return exchange.error("unavailable", { message: `cannot verify the token yet: ${delay}` })
-    this.#hasBeenReady = true
-    const grant = this.#verify(token)
-    return typeof grant === "string" ? this.#reject(exchange, grant) : proceed(grant)
+  #explainDelay(exchange: Exchange): string | undefined {
+    const rejection = this.#explainRejection(exchange)
+    if (rejection !== undefined) return `only this node's local token is accepted: ${rejection}`
+    if (this.#hasBeenReady || accessTokenOf(exchange) === undefined) return undefined
+
+    const delay = this.#options.explainNotReady?.()
+    this.#hasBeenReady = delay === undefined
+    return delay && `cannot verify the token yet: ${delay}`
   }
 
   /** Returns an access token's grant, or the reason why the token is invalid. */
@@ -117,7 +146,7 @@ export class AdminAccess {
   isRevoked(exchange: Exchange): boolean {
     if (this.#explainRejection(exchange) !== undefined) return true
     const isChecked = this.#options.keyTokens !== undefined || accessTokenOf(exchange) !== undefined
-    return isChecked && exchange.request.headers.authorization !== undefined && !this.hasValidToken(exchange)
+    return isChecked && hasCredentials(exchange) && !this.hasValidToken(exchange)
   }
 
   /** Issues a dashboard token, which is valid until the cluster key that authorized the request is removed. If no
@@ -135,55 +164,19 @@ export class AdminAccess {
   }
 
   hasValidToken(exchange: Exchange): boolean {
+    return this.#isValid(bearer(exchange))
+  }
+
+  /** Whether the `Authorization` header holds one of the cluster's tokens, rather than a function's own credentials. */
+  isAuthorizationOurs(exchange: Exchange): boolean {
+    return this.#isValid(bearerOf(exchange))
+  }
+
+  #isValid(token: string | undefined): boolean {
     const { keyTokens, localToken } = this.#options
-    const token = bearer(exchange)
     if (token === undefined) return false
     if (TokenText.isToken(token)) return typeof this.#verify(token) !== "string"
     return equals(token, localToken?.token) ||
       (keyTokens === undefined ? equals(token, this.#seed) : this.#keyOf(token) !== undefined)
-  }
-
-  /** Responds that a token is required. The CLI's normal handshake also triggers this response, so that case is not
-   * counted in the rejection metric. */
-  #demand(exchange: Exchange, localToken: LocalToken.LocalToken): void {
-    const { request } = exchange
-    const cause = request.headers.authorization === undefined
-      ? "the node is running with --admin-auth required"
-      : "the supplied token is not valid for this node"
-    const offer = AdminGuard.indirection(request.headers) === undefined ? LocalToken.offer(localToken, request) : []
-    this.#reject(exchange, cause, offer)
-  }
-
-  #reject(exchange: Exchange, cause: string, offer: ReadonlyArray<string> = []): void {
-    if (offer.length === 0) this.#options.metrics.reject("guard")
-    exchange.error("forbidden", { message: `the admin API needs a token: ${cause}` }, offer)
-  }
-
-  #ifDirect(exchange: Exchange, proceed: () => void): void {
-    const { request: { socket }, response } = exchange
-    const known = this.#proxies.get(socket)
-    if (known === undefined && this.#lookups >= maxLookups) return exchange.error("no-capacity")
-    const lookup = known ?? this.#lookUp(socket)
-    this.#proxies.set(socket, lookup)
-    lookup.then((proxy) => {
-      if (proxy !== undefined) this.#reject(exchange, `the request came through a proxy (${proxy})`)
-      else if (!socket.destroyed && !response.destroyed && !response.headersSent) proceed()
-    }, (cause: unknown) => {
-      this.#proxies.delete(socket)
-      exchange.error("unavailable", { message: `cannot determine whether the client is a proxy: ${String(cause)}` })
-    })
-  }
-
-  /** Checks whether a proxy owns the connection. Checks run one at a time, so that a flood of connections cannot
-   * exhaust the thread pool. */
-  #lookUp({ localAddress, localPort, remoteAddress, remotePort }: Socket): Promise<string | undefined> {
-    this.#lookups++
-    const lookup = this.#lastLookup.then(async () => {
-      const { findProxy } = await import("./SocketOwner.ts")
-      return findProxy({ localAddress, localPort, remoteAddress, remotePort })
-    })
-    const done = () => this.#lookups--
-    this.#lastLookup = lookup.then(done, done)
-    return lookup
   }
 }

@@ -30,38 +30,34 @@ export interface Options extends AccessOptions {
   readonly link: ControlLink
   readonly adminMs: number
   readonly maxBodyBytes?: number
-  /** Returns this node's base URL. Agents omit it, because they have no functions to call. */
+  /** Returns the URL of the local listener. Agents omit it, because they have no functions to call. */
   readonly server?: () => string
   /** Responds as `/metrics` does. */
   readonly answerMetrics?: (exchange: Exchange.Exchange) => void
 }
 
 export class AdminRelay {
+  readonly access: AdminAccess
   readonly #options: Options
-  readonly #access: AdminAccess
   #requests = 0
   #streams = 0
 
   constructor(options: Options) {
     this.#options = options
-    this.#access = new AdminAccess(options)
+    this.access = new AdminAccess(options)
   }
 
   accept(exchange: Exchange.Exchange, path: string, query: string): void {
-    if (!DashboardAccess.handleCors(exchange)) {
-      this.#access.check(exchange, (grant) => this.#handle(exchange, path, query, grant))
-    }
-  }
-
-  hasValidToken(exchange: Exchange.Exchange): boolean {
-    return this.#access.hasValidToken(exchange)
+    if (DashboardAccess.handleCors(exchange)) return
+    const allowed = this.access.check(exchange, "the admin API")
+    if (allowed !== undefined) this.#handle(exchange, path, query, allowed.grant)
   }
 
   #handle(exchange: Exchange.Exchange, path: string, query: string, grant: Grant | undefined): void {
     const { request } = exchange
     const routeMaxBytes = path === "/system/kv/value" ? maxValueBytes : defaultMaxBytes
     const { answerMetrics, maxBodyBytes: maxBytes = routeMaxBytes, server } = this.#options
-    if (path === DashboardAccess.tokenPath) return DashboardAccess.respond(exchange, this.#access.pageToken(exchange))
+    if (path === DashboardAccess.tokenPath) return DashboardAccess.respond(exchange, this.access.pageToken(exchange))
     if (path === "/system/metrics" && answerMetrics !== undefined) {
       if (grant?.functions === undefined) return answerMetrics(exchange)
       return exchange.error("forbidden", { message: "this request requires a token with access to all functions" })
@@ -75,7 +71,7 @@ export class AdminRelay {
     exchange.response.on("close", () => clearTimeout(timer))
     exchange.readBody(maxBytes, (body) => {
       clearTimeout(timer)
-      if (this.#access.isRevoked(exchange)) {
+      if (this.access.isRevoked(exchange)) {
         return exchange.error("forbidden", { message: "the token was revoked or expired during the request" })
       }
       if (path === DashboardCall.path && server !== undefined) {
@@ -111,7 +107,7 @@ export class AdminRelay {
     const onChunk = (chunk: Link.AdminHead | Uint8Array, acknowledge: () => void): void => {
       if (chunk instanceof Uint8Array) {
         if (isBulk) BufferGarbage.addInWorker(chunk.length)
-        return void (this.#access.isRevoked(exchange) ? response.destroy() : response.write(chunk, acknowledge))
+        return void (this.access.isRevoked(exchange) ? response.destroy() : response.write(chunk, acknowledge))
       }
       done()
       isStreaming = this.#beginStream(exchange, chunk)

@@ -68,22 +68,16 @@ const pairsOf = (raw: ReadonlyArray<string>): ReadonlyArray<readonly [string, st
 
 export interface Options {
   readonly body: Uint8Array | undefined
-  /** This node's base URL. */
+  /** The URL of the local listener. */
   readonly server: string
   readonly grant: Grant.Grant | undefined
 }
-
-/** Calling a function requires the same access as deploying it, because a call can change the function's data and can
- * reach versions that are not public. */
-const mayCall = (grant: Grant.Grant | undefined, { pathname }: URL): boolean =>
-  Grant.hasScope(grant, "deploy") &&
-  Grant.covers(grant, "functions", Target.parse(pathname.replace(/^\/async-/, "/"))?.name ?? "")
 
 export const run = (exchange: Exchange.Exchange, { body, grant, server }: Options): void => {
   const request = parse(body)
   if (isText(request)) return exchange.error("bad-request", { message: request })
   const url = new URL(request.path, server)
-  if (!mayCall(grant, url)) {
+  if (!Grant.mayCall(grant, Target.parse(url.pathname.replace(/^\/async-/, "/"))?.name ?? "")) {
     return exchange.error("forbidden", { message: "calling a function requires a token with permission to deploy it" })
   }
   const { callId, response } = exchange

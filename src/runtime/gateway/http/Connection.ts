@@ -83,6 +83,7 @@ export class Connection implements ClientConnection {
   readonly peer: string
   ingress: Ingress | undefined
   isLocal = false
+  mayBePredecessor = false
   preview: ProjectNames.Owner | undefined
   /** The most recent response, which may still be in progress. */
   last: ResponseSink | undefined
@@ -113,12 +114,6 @@ export class Connection implements ClientConnection {
   static of(socket: Net.Socket): Connection | undefined {
     const known: TaggedSocket = socket
     return known[key]
-  }
-
-  adopt(ports: ReadonlySet<number>): void {
-    const { localAddress, remoteAddress, remotePort = 0 } = this.#options.socket
-    const isFromHere = remoteAddress === localAddress || this.peer.startsWith("127.")
-    this.isLocal ||= this.ingress === undefined && isFromHere && ports.has(remotePort)
   }
 
   /** Returns when the connection was first seen idle, or Infinity while it is in use. On a public listener, the

@@ -48,8 +48,6 @@ export interface Client {
   surplus: boolean
   /** True if it arrived on the local listener, or has been adopted. */
   readonly isLocal?: boolean
-  /** Sets `isLocal` if it came to the HTTP listener from one of these ports on this machine. */
-  adopt?(ports: ReadonlySet<number>): void
   /** Returns when the client was first seen idle, or Infinity while it is busy. */
   idleSince(now: number): number
   close(): void

@@ -123,8 +123,10 @@ export interface Ingress {
 
 /** The members of `Connection` that an exchange uses. */
 export interface ClientConnection {
-  /** True if it is known to come from one of the node's own instances. */
+  /** True if it arrived on a local listener, and so from one of the node's own instances. */
   readonly isLocal?: boolean
+  /** True if it came from this machine, on a socket that was taken over from another node. */
+  readonly mayBePredecessor?: boolean
   /** Set if the client is a function in this preview. */
   readonly preview?: ProjectNames.Owner | undefined
   readonly peer: string

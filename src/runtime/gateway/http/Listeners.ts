@@ -2,12 +2,15 @@
  *
  * During an upgrade, both processes share one accept queue, so no connections are lost in the handover.
  *
- * The local listener serves the same routes to the node's own instances, and closes only with the gateway. */
+ * The local listener serves the same routes to the node's own instances, which know it as `SHOAL_SERVER`. It closes only
+ * with the gateway. */
 import * as Net from "node:net"
 import * as ProjectNames from "../../../contract/protocol/ProjectNames.ts"
+import { isLoopback } from "../../../library/membership/Loopback.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import { Connection } from "./Connection.ts"
 import * as HttpServer from "./HttpServer.ts"
+import * as LocalHost from "./LocalHost.ts"
 
 /** A listener failed to open, usually because of its port, address or permissions. Nothing is left open, so fix the
  * cause and retry. */
@@ -106,14 +109,8 @@ export const listen = (
     })
   })
 
-const canConnect = ({ host, port }: Address): Promise<boolean> =>
-  new Promise((resolve) => {
-    const socket = Net.connect({ host, port, timeout: 1000 }, () => {
-      resolve(true)
-      socket.destroy()
-    })
-    socket.on("timeout", () => socket.destroy()).on("error", () => resolve(false)).on("close", () => resolve(false))
-  })
+const blocked = "functions cannot reach the node, because a firewall blocks random ports on loopback; " +
+  "accept all traffic on that interface, for example with `iptables -I INPUT -i lo -j ACCEPT`"
 
 export interface Options {
   readonly server: HttpServer.Server
@@ -143,6 +140,7 @@ export class Listeners {
   /** The listener on the address that clients use. */
   #serving: Net.Server
   #taken: Taken | undefined
+  #localHost = LocalHost.fallback
   readonly #local = new Map<string, Local>()
 
   constructor(options: Options) {
@@ -155,16 +153,25 @@ export class Listeners {
     return (this.#options.listen ?? listen)(this.#options.server, "http", http)
   }
 
-  /** Opens the local listener on a free port of `host`, unless it is open. It accepts only this machine.
-   *
-   * Each preview has a listener of its own, by which the router recognizes its calls. Unlike a header or a path prefix,
-   * a port works in any language and survives `new URL(path, SHOAL_SERVER)`. */
-  openLocal(host: string, preview?: ProjectNames.Owner): Promise<Listener> {
-    const key = preview === undefined ? host : `${host} ${ProjectNames.keyOf(preview)}`
-    const known = this.#local.get(key)
-    if (known !== undefined) return known.address
+  /** Opens the local listener. Call it once, before `openPreview`. Rejects with `ListenError`. */
+  async openLocal(): Promise<Listener> {
+    // A custom `listen` opens no real port.
+    const host = this.#options.listen === undefined ? await LocalHost.choose() : LocalHost.fallback
+    if (host === undefined) throw new ListenError({ reason: "failed", listener: "http", port: 0, message: blocked })
+
+    this.#localHost = host
+    return await this.#openLocal("", undefined)
+  }
+
+  /** Each preview has a local listener of its own, by which the router recognizes its calls. Unlike a header or a path
+   * prefix, a port works in any language and survives `new URL(path, SHOAL_SERVER)`. */
+  openPreview(preview: ProjectNames.Owner): Promise<Listener> {
+    const key = ProjectNames.keyOf(preview)
+    return this.#local.get(key)?.address ?? this.#openLocal(key, preview)
+  }
+
+  #openLocal(key: string, preview: ProjectNames.Owner | undefined): Promise<Listener> {
     const server = Net.createServer({ ...HttpServer.socketOptions, allowHalfOpen: true }, (socket) => {
-      if (!host.startsWith("127.") && socket.remoteAddress !== socket.localAddress) return void socket.destroy()
       this.#options.server.emit("connection", socket)
       const connection = Connection.of(socket)
       if (connection === undefined) return
@@ -172,7 +179,7 @@ export class Listeners {
       connection.preview = preview
     })
     this.#options.admit(server)
-    const address = (this.#options.listen ?? listen)(server, "http", { host, port: 0 })
+    const address = (this.#options.listen ?? listen)(server, "http", { host: this.#localHost, port: 0 })
     this.#local.set(key, { server, address, preview })
     address.catch(() => this.#closeLocal(key)) // The caller reports it.
     return address
@@ -191,16 +198,6 @@ export class Listeners {
     this.#local.delete(key)
   }
 
-  /** False if a firewall allows only the configured ports. */
-  async isLocalReachable(): Promise<boolean> {
-    // A custom `listen` opens no real port.
-    if (this.#options.listen !== undefined) return true
-    for (const { address } of this.#local.values()) {
-      if (!await canConnect(await address)) return false
-    }
-    return true
-  }
-
   /** Starts accepting connections on an inherited socket as well. Safe to call more than once. Rejects with
    * `ListenError` on failure. */
   take(descriptor: number): Promise<Listener> {
@@ -211,6 +208,11 @@ export class Listeners {
   async #take(descriptor: number): Promise<Listener> {
     const { admit, server } = this.#options
     const listener = HttpServer.createListener(server)
+    listener.on("connection", (socket) => {
+      const connection = Connection.of(socket)
+      if (connection === undefined) return
+      connection.mayBePredecessor = isLoopback(connection.peer) || socket.remoteAddress === socket.localAddress
+    })
     admit(listener)
     try {
       const address = await listen(listener, "http", { host: "", port: 0, descriptor })
@@ -231,8 +233,7 @@ export class Listeners {
   }
 
   /** Stops accepting new connections but keeps existing connections open. This avoids `http.Server.close`, which drops
-   * idle connections even if a request is already on its way. After `take`, the node's original listener stays open for
-   * local functions. */
+   * idle connections even if a request is already on its way. After `take`, the node's original listener stays open. */
   stop(): void {
     if (this.#serving.listening) Net.Server.prototype.close.call(this.#serving)
     this.public?.stop()

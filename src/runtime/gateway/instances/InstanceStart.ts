@@ -94,11 +94,8 @@ export const asStartError = (error: unknown): Executor.StartError =>
     ? error
     : new Executor.StartError({ reason: "crashed", message: SystemError.messageOf(error) })
 
-/** A function that sets `SHOAL_SERVER` means another node, which the local listener cannot stand in for. */
-const override = (env: Resources["env"], own: Resources["env"]): Resources["env"] => {
-  const { SHOAL_LOCAL_SERVER: _, ...others } = env
-  return { ...(own["SHOAL_SERVER"] ?? env["SHOAL_SERVER"]) === env["SHOAL_SERVER"] ? env : others, ...own }
-}
+/** Deployed functions may know the local listener by either name. */
+export const serverEnv = (url: string): Resources["env"] => ({ SHOAL_SERVER: url, SHOAL_LOCAL_SERVER: url })
 
 /** Wrangler compiles `NODE_ENV` into a Worker, and a variable would replace the one in its configuration. */
 export const defaultEnvOf = ({ options }: Link.Version): Resources["env"] =>
@@ -112,7 +109,7 @@ export const previewEnv = (
   const project = options?.project
   if (project?.preview === undefined) return undefined
   const { preview } = project
-  return previewUrl(project).then((url) => ({ SHOAL_SERVER: url, SHOAL_LOCAL_SERVER: url, SHOAL_PREVIEW: preview }))
+  return previewUrl(project).then((url) => ({ ...serverEnv(url), SHOAL_PREVIEW: preview }))
 }
 
 /** Retries once if the bundle was corrupt and could be repaired. */
@@ -124,10 +121,8 @@ export const run = async (
   const { executor } = resources
   const { limits, name, options, version } = manifest
   const ofPreview = previewEnv(resources, manifest)
-  const env = override(ofPreview === undefined ? resources.env : await ofPreview, {
-    ...defaultEnvOf(manifest),
-    ...manifest.env
-  })
+  const inherited = ofPreview === undefined ? resources.env : await ofPreview
+  const env = { ...inherited, ...defaultEnvOf(manifest), ...manifest.env }
   const bundlePath = await resources.bundle(manifest)
   const routes = options?.health === undefined ? [] : [...resources.routes.values()]
   const domains = [...deployed, ...routes.filter((route) => route.function === name).map(({ domain }) => domain)]
@@ -157,7 +152,7 @@ export const run = async (
   const start = () =>
     (options?.secrets ?? options?.group ?? options?.kv) === undefined
       ? launch(spec)
-      : resources.secrets.start(manifest, (values) => launch({ ...spec, env: override(env, values) }))
+      : resources.secrets.start(manifest, (values) => launch({ ...spec, env: { ...env, ...values } }))
   try {
     return await start()
   } catch (error) {

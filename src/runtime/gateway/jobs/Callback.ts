@@ -26,9 +26,7 @@ const toRequest = ({ durationMs, job, result }: Callback): RequestInit => {
     "x-call-id": job.id,
     "x-function-name": job.function,
     "x-function-status": String(result._tag === "Failed" ? CallError.status(result.reason) : result.head.status),
-    "x-duration-seconds": (durationMs / 1000).toFixed(6),
-    // The caller chose the URL, so a node's admin API must not mistake this request for one from a local program.
-    via: "1.1 shoal"
+    "x-duration-seconds": (durationMs / 1000).toFixed(6)
   }
   if (result._tag === "Failed") {
     headers["content-type"] = "application/json"

@@ -7,6 +7,7 @@ import type { KvServer, Options } from "./KvServer.ts"
 export class KvAccess {
   readonly #options: Options
   #server: Promise<KvServer | Error> | undefined
+  #opened: KvServer | undefined
   #isClosed = false
 
   constructor(options: Options) {
@@ -19,10 +20,18 @@ export class KvAccess {
     const server = await (this.#server ??= import("./KvServer.ts")
       .then(({ KvServer }) => new KvServer(this.#options).open())
       .catch((error: Error) => error))
-    if (!(server instanceof Error)) return server.issue(version)
+    if (!(server instanceof Error)) {
+      this.#opened = server
+      return server.issue(version)
+    }
     this.#server = undefined
     const message = `the node cannot serve key-value bindings: ${server.message}`
     throw new Executor.StartError({ reason: "capacity", message })
+  }
+
+  /** Returns the function whose instance was issued this token. */
+  ownerOf(token: string): string | undefined {
+    return this.#opened?.ownerOf(token)
   }
 
   async close(): Promise<void> {

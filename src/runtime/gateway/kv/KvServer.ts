@@ -122,6 +122,10 @@ export class KvServer {
     return { token, env, revoke, watches }
   }
 
+  ownerOf(token: string): string | undefined {
+    return this.#sessions.get(digestOf(token))?.share.name
+  }
+
   close(): void {
     this.#server.close().closeAllConnections()
     for (const socket of this.#upgraded) socket.destroy()

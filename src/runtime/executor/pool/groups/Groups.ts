@@ -17,7 +17,6 @@ import type { ExecutorWorker } from "../ExecutorWorker.ts"
 import * as HostEnvironment from "../HostEnvironment.ts"
 import type { Hosts } from "../Hosts.ts"
 import type * as Launcher from "../Launcher.ts"
-import type { LocalSwitch } from "../LocalSwitch.ts"
 import type { MemoryBudget } from "../MemoryBudget.ts"
 import { addSyntaxLocation, closedError, isReason, sandboxFailure, startError } from "../StartFailure.ts"
 import type { GroupedInstance, Refusal } from "./GroupedInstance.ts"
@@ -42,7 +41,6 @@ const canceled = "the instance's startup was canceled"
 export interface Options {
   readonly clock: Clock.Clock
   readonly hosts: Hosts
-  readonly localSwitch: LocalSwitch
   readonly memory: MemoryBudget
   readonly nice: number
   /** Returns the host's path for a path that a function sees. */
@@ -239,7 +237,6 @@ export class Groups {
         onLine: (member, line) => member === undefined ? listener()?.onLine(group, line.text) : this.#log(member, line)
       })
       track(residentOf(host))
-      this.#options.localSwitch.add(worker)
       worker.maxMemoryMb = 2 * hardMb + 256
       worker.host.assign(worker.id, hardMb)
       worker.host.lowerPriority(worker, nice)
