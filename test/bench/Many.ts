@@ -2,6 +2,7 @@
  *
  * `--part restart` skips the join, and `SHOAL_MANY` sets the number of functions. Each function has its own bundle.
  * CPU time covers all threads, including the executor's, until a few seconds after the catalog has loaded. */
+import * as Tokens from "../tools/Tokens.ts"
 import * as Crypto from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -46,7 +47,7 @@ const fill = (folder: string): void => {
 }
 
 const known = async ({ http }: Node): Promise<number> => {
-  const response = await fetch(`${http}/system/status`)
+  const response = await Tokens.fetch(`${http}/system/status`)
   return response.ok ? (await response.json() as { readonly functions: number }).functions : 0
 }
 

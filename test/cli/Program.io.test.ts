@@ -1,3 +1,4 @@
+import * as Tokens from "../tools/Tokens.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
 import * as Exit from "effect/Exit"
@@ -228,7 +229,7 @@ describe("shoal up", () => {
     // Each deploy writes to the log.
     for (const name of ["one", "two", "three"]) {
       const bundle = Buffer.from("export default () => new Response()").toString("base64")
-      const answer = await fetch(`http://${http}/system/functions`, {
+      const answer = await Tokens.fetch(`http://${http}/system/functions`, {
         method: "POST",
         headers: { "content-type": "application/json" },
         body: JSON.stringify({ service: name, bundle })

@@ -85,8 +85,12 @@ export const useKey = (n) => {
 }
 export const bearer = (token) => ({ authorization: `Bearer ${token}` })
 const plainFetch = fetch
-globalThis.fetch = (to, init) =>
-  plainFetch(to, clusterToken && to.includes("/system/") ? { ...init, headers: { ...bearer(clusterToken), ...init?.headers } } : init)
+const tokenAt = (to) => clusterToken ?? read(`data/n${new URL(to).port.at(-1)}/admin-token`).trim()
+globalThis.fetch = async (to, init) => {
+  const needsToken = /\/system\/|\/async-function\/|\/function\/[^/?]*@/.test(to)
+  return plainFetch(to, needsToken ? { ...init, headers: { ...bearer(tokenAt(to)), ...init?.headers } } : init)
+}
+
 
 /** Calls the admin API of node n, as in "GET /system/jobs". The response must be a success. A 503 asks for the request again. */
 export const ask = async (n, route, body, attempts = 5 * patience) => {

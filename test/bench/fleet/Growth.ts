@@ -171,7 +171,7 @@ const runSize = async (cluster: Cluster, size: number, { functions, idle, jobs, 
   }
   await sleep(settle * 1000)
   await cluster.exercise(name)
-  const enqueue = () => Fleet.request(cluster.last, `/async-function/${name}`, "x")
+  const enqueue = () => Fleet.admin(cluster.last, `/async-function/${name}`, "x")
   if (jobs > 0) await cluster.send("five jobs", Array(5).keys(), enqueue)
   await sleep(Math.max(settle * 1000, grownAt + rebalancedMs - idle * 1000 - performance.now()))
   const cost = await measureIdle(cluster.nodes, idle * 1000)

@@ -112,7 +112,7 @@ const cycle = async (node: number, preview: string): Promise<void> => {
   })
   await mustSucceed(Fleet.admin(node, `${path}/deploy`, JSON.stringify({ preview, functions })))
   for (const { name } of functions) await mustSucceed(Fleet.request(node, `/function/${name}`))
-  await mustSucceed(Fleet.request(node, `/async-function/a--${preview}--shop`, "job"))
+  await mustSucceed(Fleet.admin(node, `/async-function/a--${preview}--shop`, "job"))
   await mustSucceed(Fleet.admin(node, path, JSON.stringify({ preview }), "DELETE"))
 }
 

@@ -7,6 +7,7 @@ import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import type * as Manifest from "../../../src/contract/Manifest.ts"
 import * as Isolation from "../../tools/Isolation.ts"
+import * as Tokens from "../../tools/Tokens.ts"
 import * as Builds from "../Builds.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 
@@ -48,7 +49,7 @@ export class Servers implements Disposable {
     const bundle = Fs.readFileSync(Path.join(import.meta.dirname, "work.js")).toString("base64")
     const response = await fetch(`http://127.0.0.1:${this.ports[0]}/system/functions`, {
       method: "POST",
-      headers: { "content-type": "application/json", ...Isolation.headersFor(Path.join(this.#folder, "0")) },
+      headers: { "content-type": "application/json", ...Tokens.read(Path.join(this.#folder, "0")) },
       body: JSON.stringify({ service, bundle, limits: { idleMs: 5000, ...limits } })
     })
     if (!response.ok) throw new Error(`the deploy failed: ${await response.text()}`)

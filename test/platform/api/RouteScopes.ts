@@ -1,5 +1,5 @@
 /** The access that each admin route should require, written independently of `Permissions`. Routes come from
- * `AdminApi`, and any route that is not listed here must require the `admin` scope. */
+ * `AdminApi`, and a new one fails the tests until it is listed here. */
 import * as HttpApi from "effect/http-api/HttpApi"
 import type { Scope } from "../../../src/contract/protocol/Grant.ts"
 import { Api } from "../../../src/platform/api/AdminApi.ts"
@@ -87,11 +87,64 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "POST /system/domains": ["deploy", "always"],
   "DELETE /system/domains": ["deploy", "always"],
   "PUT /system/secrets/:name": ["deploy", "own"],
-  "DELETE /system/secrets/:name": ["deploy", "own"]
+  "DELETE /system/secrets/:name": ["deploy", "own"],
+  "POST /system/baseline": ["admin", "never"],
+  "POST /system/baseline/verify": ["admin", "never"],
+  "POST /system/handover": ["admin", "never"],
+  "POST /system/forget": ["admin", "never"],
+  "GET /system/machines": ["admin", "never"],
+  "PUT /system/machines": ["admin", "never"],
+  "POST /system/leave": ["admin", "never"],
+  "GET /system/backup": ["admin", "never"],
+  "POST /system/backup": ["admin", "never"],
+  "PUT /system/bundles/:digest": ["admin", "never"],
+  "POST /system/restore": ["admin", "never"],
+  "POST /system/release": ["admin", "never"],
+  "GET /system/keys": ["admin", "never"],
+  "POST /system/keys": ["admin", "never"],
+  "DELETE /system/keys": ["admin", "never"],
+  "POST /system/keys/use": ["admin", "never"],
+  "POST /system/events": ["admin", "never"],
+  "POST /system/queries": ["admin", "never"],
+  "POST /system/tags": ["admin", "never"],
+  "POST /system/join": ["admin", "never"],
+  "POST /system/restore/secrets": ["admin", "never"],
+  "GET /system/tokens": ["admin", "never"],
+  "POST /system/tokens": ["admin", "never"],
+  "DELETE /system/tokens/:name": ["admin", "never"],
+  "POST /system/restore/tokens": ["admin", "never"],
+  "POST /system/certificates": ["admin", "never"],
+  "DELETE /system/certificates": ["admin", "never"],
+  "POST /system/certificates/renew": ["admin", "never"],
+  "POST /system/volumes/:name/settings": ["admin", "never"],
+  "POST /system/volumes/:name/move": ["admin", "never"],
+  "PUT /system/volume-blobs/:digest": ["admin", "never"],
+  "POST /system/volumes/:name/import": ["admin", "never"],
+  "DELETE /system/volumes/:name": ["admin", "never"],
+  "PUT /system/offsite": ["admin", "never"],
+  "POST /system/offsite/preview": ["admin", "never"],
+  "GET /system/offsite/backups": ["admin", "never"],
+  "PUT /system/offsite/restored": ["admin", "never"],
+  "POST /system/offsite/run": ["admin", "never"],
+  "DELETE /system/offsite": ["admin", "never"],
+  "PUT /system/alerts": ["admin", "never"],
+  "POST /system/alerts/test": ["admin", "never"],
+  "POST /system/kv/recover": ["admin", "never"],
+  "POST /system/kv/move": ["admin", "never"],
+  "DELETE /system/kv/move": ["admin", "never"],
+  "POST /system/kv/connect": ["admin", "never"],
+  "POST /system/kv/prune": ["admin", "never"],
+  "GET /system/kv/conflicts": ["admin", "never"],
+  "DELETE /system/kv/conflicts": ["admin", "never"],
+  "DELETE /system/kv/namespaces": ["admin", "never"],
+  "PUT /system/kv/limit": ["admin", "never"]
 }
 
 const toRoute = (method: string, pattern: string) => {
-  const [scope, limited] = expected[`${method} ${pattern}`] ?? ["admin", "never"]
+  const decision = expected[`${method} ${pattern}`]
+  if (decision === undefined) throw new Error(`decide in RouteScopes.ts who may use ${method} ${pattern}`)
+
+  const [scope, limited] = decision
   const pathTo = (names: { readonly function: string; readonly secret: string }): string =>
     pattern.replace(":name", pattern.includes("/secrets/") ? names.secret : names.function)
       .replace(":digest", "a".repeat(64)).replaceAll(/:\w+/g, "x")

@@ -9,11 +9,23 @@ const failureOf = (flags: NodeSettings.Flags, env = {}) => Result.getOrThrow(Res
 const isolation = "required"
 
 describe("IsolationSettings", () => {
-  it("is off by default, and otherwise requires admin tokens", () => {
-    assert.doesNotHaveAnyKeys(Result.getOrThrow(resolve({})), ["isolation", "adminAuth"])
-    assert.include(Result.getOrThrow(resolve({ isolation })), { isolation, adminAuth: "required" })
-    assert.match(failureOf({ isolation }, { SHOAL_ADMIN_AUTH: "optional" }), /^SHOAL_ADMIN_AUTH: .*\(--isolation\)/)
+  it.each([
+    [{}, "off"],
+    [{ isolation }, "required"],
+    [{ public: "127.0.0.1:8000" }, "required"],
+    [{ publicTls: ":443" }, "required"],
+    [{ http: "0.0.0.0:8080" }, "required"],
+    [{ bind: "10.0.0.1:7946" }, "required"],
+    [{ data: "10.0.0.1:7948" }, "required"],
+    [{ public: ":80", isolation: "off" }, "off"]
+  ])("resolves %j to %s", (flags, expected) => {
+    assert.strictEqual(IsolationSettings.resolve(Result.getOrThrow(resolve(flags))), expected)
   })
+
+  it.each([{ isolation }, { bind: "10.0.0.1:7946" }, { http: "10.0.0.1:8080", isolation: "off" }])(
+    "cannot do without tokens with %j",
+    (flags) => assert.match(failureOf(flags, { SHOAL_ADMIN_AUTH: "off" }), /^SHOAL_ADMIN_AUTH: must be "required"/)
+  )
 
   it("grants paths read-only unless they end in :rw", () => {
     const { grants } = Result.getOrThrow(resolve({ isolation }, { SHOAL_GRANT: "a=/x, b=/y=z:rw,c=/w:ro" }))
@@ -34,9 +46,8 @@ describe("IsolationSettings", () => {
       IsolationSettings.findProblem({ ...Result.getOrThrow(resolve({})), ...fields })
     const grants = [{ function: "a", path: "/x" }]
     assert.isUndefined(problemOf({ isolation, grants }))
-    assert.isUndefined(problemOf({ isolation: "off", adminAuth: "optional" }))
+    assert.isUndefined(problemOf({ isolation: "off" }))
     assert.include(problemOf({ isolation: true }), `"isolation"`)
-    assert.include(problemOf({ isolation, adminAuth: "optional" }), `"adminAuth"`)
     assert.include(problemOf({ grants }), `"grants"`)
     assert.include(problemOf({ isolation, grants: [{ function: "a", path: "x" }] }), "absolute path")
   })

@@ -7,13 +7,13 @@ const resolve = (flags: NodeSettings.Flags, keyed = true) =>
   Result.merge(NodeSettings.resolve({ flags, env: {}, hostname: "box", home: "/home/ada", version: "1", keyed }))
 
 describe("PublicSettings", () => {
-  it("requires admin tokens with either listener", () => {
-    expect(resolve({ public: "80" }, false)).toMatchObject({ public: { host: "", port: 80 }, adminAuth: "required" })
-    expect(resolve({ publicTls: "[::]:443" })).toMatchObject({ publicTls: { host: "::" }, adminAuth: "required" })
+  it("accepts a bare port, or an address", () => {
+    expect(resolve({ public: "80" }, false)).toMatchObject({ public: { host: "", port: 80 } })
+    expect(resolve({ publicTls: "[::]:443" })).toMatchObject({ publicTls: { host: "::" } })
   })
 
   it.each([
-    [{ public: ":80", adminAuth: "optional" }, "--admin-auth: must be \"required\""],
+    [{ public: ":80", adminAuth: "off" }, "--admin-auth: must be \"required\""],
     [{ public: ":70000" }, "--public: "],
     [{ public: "http://example.com" }, "is a URL"],
     [{ adminDomain: "admin.example.com" }, "add --public-tls :443"],

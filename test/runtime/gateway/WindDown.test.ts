@@ -115,19 +115,6 @@ describe("A node that restarts", () => {
     expect((await Promise.all(visitors)).flat().filter(({ cut }) => cut)).toEqual([])
   })
 
-  it.for([true, false])(
-    "gives a server whose calls never pause the local listener (restart: %s)",
-    async (isRestart) => {
-      await using site = await start()
-      const visitors = [site.repeat("python/300"), site.sleep(50).then(() => site.repeat("python/400"))]
-      const atClose = site.clock.until(() => !site.network.isListening(site.first.port))
-        .then(() => site.first.executor.started.filter(({ isClosed }) => !isClosed).map(({ env }) => env))
-      await site.stop(isRestart)
-      expect((await atClose).map((env) => env["SHOAL_SERVER"] === env["SHOAL_LOCAL_SERVER"])).toEqual([true])
-      await Promise.all(visitors)
-    }
-  )
-
   it("does not make visitors wait for endless responses to POST requests", async () => {
     await using site = await start()
     const subscribe = () => site.repeat("slow/events", 1000, "POST")

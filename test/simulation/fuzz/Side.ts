@@ -144,6 +144,8 @@ export class Side {
       self: "n1",
       bootId: 1,
       bound: new Set(),
+      ownerOf: () => undefined,
+      isMixed: () => false,
       dispatcher: this.#dispatcher,
       values,
       link,

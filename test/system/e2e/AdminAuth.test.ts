@@ -1,4 +1,4 @@
-/** `--admin-auth required` across restarts, key rotation and upgrades, on real processes. */
+/** Admin tokens across restarts, key rotation and upgrades, on real processes. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import { tmpdir } from "node:os"
@@ -33,6 +33,7 @@ const start = async (name: string, flags: ReadonlyArray<string>, entry = Spawned
   const ask = (path: string, token?: string, method = "GET") =>
     request(`${url}/system/${path}`, {
       method,
+      isAnonymous: true,
       headers: token === undefined ? {} : { authorization: `Bearer ${token}` }
     })
   const cli = (...args: ReadonlyArray<string>) => shoal(...args, "--server", url)
@@ -58,7 +59,7 @@ describe("--admin-auth", () => {
       await shoal("key", "token", "--key", old),
       await shoal("key", "token", "--key", next)
     ]
-    const flags = ["--admin-auth=required", `--key=${old}`]
+    const flags = [`--key=${old}`]
     const node = await start("rotated", flags)
     const local = await node.cli("key", "token")
     assert.match(await node.cli("doctor"), /^ok +admin API/m)
@@ -82,7 +83,7 @@ describe("--admin-auth", () => {
     assert.lengthOf((await request(`${node.url}/function/large`)).body, 2e6)
     assert.strictEqual(await following, "cut off")
     const log = await node.leave()
-    for (const text of [...kept, "set --admin-auth"]) assert.notInclude(log, text)
+    for (const text of kept) assert.notInclude(log, text)
 
     const restarted = await start("rotated", flags)
     assert.deepStrictEqual(await restarted.statuses(undefined, oldToken, local), [403, 403, 200])
@@ -92,7 +93,7 @@ describe("--admin-auth", () => {
   it("keeps the mode and the token across an upgrade and a restart, without a key", async () => {
     const entry = await Package.install(directory, "1.0.0")
     Fs.mkdirSync(at("releases"))
-    const flags = ["--admin-auth=required", `--releases=${at("releases")}`, "--release-hold=100ms", "--release-calls=0"]
+    const flags = [`--releases=${at("releases")}`, "--release-hold=100ms", "--release-calls=0"]
     const node = await start("upgraded", flags, entry)
     const local = await node.cli("key", "token")
     await Package.pack(at("releases"), "1.1.0")
@@ -109,9 +110,10 @@ describe("--admin-auth", () => {
     await restarted.leave()
   })
 
-  it("is recommended by the log and by doctor, which still passes, when a node with a key lacks it", async () => {
-    const node = await start("open", [`--key=${await shoal("key", "generate")}`])
+  it("can be turned off, which doctor reports on a node with a key", async () => {
+    const node = await start("open", [`--key=${await shoal("key", "generate")}`, "--admin-auth=off"])
+    assert.deepStrictEqual(await node.statuses(undefined), [200])
     assert.match(await node.cli("doctor"), /^warn +admin API.*\n.*--admin-auth required/m)
-    assert.match(await node.leave(), /level=warn.*--admin-auth required/i)
+    await node.leave()
   })
 })

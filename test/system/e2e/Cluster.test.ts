@@ -169,12 +169,10 @@ describe("a cluster of five nodes", () => {
     assert.deepStrictEqual([few.status, few.body], [200, "the end\n"])
   })
 
-  it("protects the admin API from web pages", async () => {
-    const node = cluster.node("n2")
-    for (
-      const headers of [{ origin: "http://evil.example" }, { host: "evil.example" }, { "x-forwarded-for": "1.2.3.4" }]
-    ) {
-      assert.strictEqual((await node.call("/system/status", { headers })).status, 403, JSON.stringify(headers))
+  it("protects the admin API from local programs and web pages", async () => {
+    const url = `${cluster.node("n2").http}/system/status`
+    for (const headers of [{}, { origin: "http://evil.example" }, { host: "evil.example" }]) {
+      assert.strictEqual((await request(url, { headers, isAnonymous: true })).status, 403, JSON.stringify(headers))
     }
   })
 

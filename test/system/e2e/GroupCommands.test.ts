@@ -1,4 +1,5 @@
 /** Tests the commands that manage groups on real nodes. */
+import * as Tokens from "../../tools/Tokens.ts"
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
@@ -107,7 +108,7 @@ describe("groups", () => {
     const dev = Spawned.start(args, { entry: Spawned.realEntry })
     try {
       const [, url = ""] = await dev.until(/"urls":\["(.*?)"/)
-      const described = await fetch(new URL("/system/functions/cart", url))
+      const described = await Tokens.fetch(new URL("/system/functions/cart", url))
       assert.deepInclude(await described.json(), { options: { group: "shop" } })
     } finally {
       dev.child.kill("SIGTERM")

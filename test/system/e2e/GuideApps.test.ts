@@ -340,7 +340,7 @@ example("counts each signed donation once", {
   }
   const unsigned = { method: "POST", body: `{"id":"d2","cents":1}` }
   const job = await fetch(url.replace("/function/", "/async-function/"), unsigned)
-  await expect.poll(() => site.run("jobs", "show", job.headers.get("x-call-id") ?? "")).toMatch(/\b401\b/)
+  expect(job.status).toBe(403)
   await expect.poll(async () => (await site.run("logs", "donations")).match(/recorded donation d1/g)?.length).toBe(2)
   await site.run("schedules", "run", "donations")
   await site.expectEverywhere("donations", "/", `{"count":1,"cents":500}`)

@@ -71,7 +71,7 @@ const start = async (isIsolated: boolean) => {
   const grants = Object.keys(projects).flatMap((name) => [`${name}=${at("read-only")}`, `${name}=${at("writable")}:rw`])
   const isolation = { SHOAL_ISOLATION: "required", SHOAL_GRANT: [...grants, `victim=${at("private")}:rw`].join() }
   const env = { SHOAL_KEY_FILE: at("keys/file"), CREDENTIALS_DIRECTORY: at("credentials"), ...isIsolated && isolation }
-  const node = await cluster.add("n1", { env })
+  const node = await cluster.add("n1", { env, args: isIsolated ? [] : ["--admin-auth=off"] })
   if (!isIsolated) write("n1", { "admin-token": "left by an earlier run" })
   const cli = async (command: string, ...args: ReadonlyArray<string>) => {
     const run = await shoal([command, "--server", node.http, ...args], { env: { SHOAL_KEY: key } })

@@ -15,6 +15,7 @@ import * as Directory from "../../../src/os/Directory.ts"
 import { bundled } from "../../tools/Command.ts"
 import * as Isolation from "../../tools/Isolation.ts"
 import * as Privileges from "../../tools/Privileges.ts"
+import * as Tokens from "../../tools/Tokens.ts"
 import { hangTimeoutMs, waitUntil } from "../../tools/Waiting.ts"
 
 export { waitUntil }
@@ -97,9 +98,9 @@ export class Node {
       readonly timeoutMs?: number
     } = {}
   ): Promise<Answer> {
-    const token = path.startsWith("/system/") ? Isolation.headersFor(this.dataDir) : {}
+    const token = Tokens.isMissing(path, options.headers) ? Tokens.read(this.dataDir) : {}
     const headers = { ...token, ...this.headers, ...options.headers }
-    return request(`${this.http}${path}`, { ...options, headers, agent: this.agent })
+    return request(`${this.http}${path}`, { ...options, headers, agent: this.agent, isAnonymous: true })
   }
 
   /** Makes a request that must succeed. With a payload, it is a POST. */
@@ -110,16 +111,33 @@ export class Node {
   }
 }
 
-export const request = (
-  url: string,
-  options: {
-    readonly method?: string
-    readonly body?: string | Uint8Array
-    readonly headers?: Record<string, string>
-    readonly agent?: Http.Agent
-    readonly timeoutMs?: number
-  } = {}
-): Promise<Answer> =>
+interface RequestOptions {
+  readonly method?: string
+  readonly body?: string | Uint8Array
+  readonly headers?: Record<string, string>
+  readonly agent?: Http.Agent
+  readonly timeoutMs?: number
+  /** Sends no token but the one in `headers`. */
+  readonly isAnonymous?: boolean
+}
+
+/** The last token of each origin. Another node may have taken its port since. */
+const tokens = new Map<string, Record<string, string>>()
+
+/** Adds the node's local token if the route needs one, as the CLI does. */
+export const request = async (url: string, options: RequestOptions = {}): Promise<Answer> => {
+  const { origin, pathname } = new URL(url)
+  if (options.isAnonymous === true || !Tokens.isMissing(pathname, options.headers)) return send(url, options)
+
+  const sendWithToken = () => send(url, { ...options, headers: { ...tokens.get(origin), ...options.headers } })
+  const answer = tokens.has(origin) ? await sendWithToken() : undefined
+  if (answer !== undefined && answer.status !== 403) return answer
+
+  tokens.set(origin, await Tokens.find(url))
+  return sendWithToken()
+}
+
+const send = (url: string, options: RequestOptions): Promise<Answer> =>
   new Promise((resolve, reject) => {
     const call = Http.request(url, {
       method: options.method ?? "GET",
@@ -282,6 +300,8 @@ export class LocalCluster {
     const [command, ...rest] = [...place?.command ?? [], ...privileged ? whole : Privileges.drop(whole)]
     const child = spawn(command ?? process.execPath, rest, {
       env: {
+        // Tests that only need a public listener, or a network of their own, do not pay for sandboxes.
+        SHOAL_ISOLATION: "off",
         ...baseEnv(this.options),
         ...home !== undefined && { HOME: home },
         TMPDIR: this.folder,

@@ -1,4 +1,5 @@
 /** Tests the cluster log with noisy functions, many readers and stalled readers. */
+import * as Tokens from "../../tools/Tokens.ts"
 import { afterEach, assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Http from "node:http"
@@ -47,7 +48,7 @@ const follow = (node: Node, query: string, options: { readonly paused?: boolean 
     texts: []
   }
   let rest = ""
-  const request = Http.get(`${node.http}/system/logs?follow=true&${query}`, { agent: false }, (response) => {
+  const request = Http.get(`${node.http}/system/logs?follow=true&${query}`, { agent: false, headers: Tokens.read(node.dataDir) }, (response) => {
     seen.status = response.statusCode ?? 0
     response.on("error", () => {})
     if (options.paused === true) return void response.pause()

@@ -52,7 +52,7 @@ const run = async (line: string, env?: Record<string, string>): Promise<string> 
 }
 
 beforeAll(async () => {
-  cluster = await LocalCluster.start(1, { env: admin, headers: adminHeaders(key), args: ["--admin-auth", "required"] })
+  cluster = await LocalCluster.start(1, { env: admin, headers: adminHeaders(key) })
   write(cwd = Path.join(cluster.folder, "first"), files)
   for (const [, line = ""] of guide.matchAll(/^shoal (token create .*)/gm)) {
     tokens.push({ SHOAL_TOKEN: (await run(line)).trim() })

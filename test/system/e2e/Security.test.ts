@@ -11,7 +11,6 @@ const newKey = () => randomBytes(32).toString("base64")
 /** A non-loopback address of this machine, if it has one. */
 const host = Object.values(Os.networkInterfaces()).flat()
   .find((address) => address?.family === "IPv4" && !address.internal)?.address ?? "127.0.0.1"
-const isOpen = host !== "127.0.0.1"
 const key = newKey()
 const echo = Path.join(import.meta.dirname, "functions/echo.ts")
 
@@ -74,8 +73,8 @@ describe("a cluster with a key", () => {
 
   it("requires the key for the admin API", async () => {
     const node = cluster.node("n2")
-    const ask = (headers: Record<string, string> = {}) => request(`${node.http}/system/members`, { headers })
-    assert.strictEqual((await ask()).status, isOpen ? 403 : 200)
+    const ask = (headers: Record<string, string> = {}) => request(`${node.http}/system/members`, { headers, isAnonymous: true })
+    assert.strictEqual((await ask()).status, 403)
     assert.strictEqual((await ask({ authorization: `Bearer ${await tokenOf(newKey())}` })).status, 403)
     assert.strictEqual((await ask({ authorization: `Bearer ${await tokenOf(key)}` })).status, 200)
     const members = JSON.parse(await done(as(key, node, "members", "--json"))) as ReadonlyArray<unknown>

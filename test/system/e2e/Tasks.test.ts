@@ -1,4 +1,5 @@
 /** Tests release commands, one-off commands, background processes, updates and restarts on real nodes. */
+import * as Tokens from "../../tools/Tokens.ts"
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -118,7 +119,7 @@ describe.runIf(process.platform === "linux")("tasks", () => {
   it("stops a command when its client goes away", async () => {
     const client = new AbortController()
     const body = JSON.stringify({ command: "node worker.js left & wait" })
-    await fetch(`${entry().http}/system/functions/shop/run`, { method: "POST", body, signal: client.signal })
+    await Tokens.fetch(`${entry().http}/system/functions/shop/run`, { method: "POST", body, signal: client.signal })
     await awaitLiving("left", 1)
     client.abort()
     await awaitLiving("left", 0)

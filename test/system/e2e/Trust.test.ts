@@ -9,7 +9,7 @@ import { keyOf } from "../../simulation/lifecycle/Client.ts"
 import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const [old, next] = [keyOf(0), keyOf(1)]
-const args = ["--admin-auth", "required", "--linger", "0s"]
+const args = ["--linger", "0s"]
 
 let cluster: LocalCluster
 let n1: Node

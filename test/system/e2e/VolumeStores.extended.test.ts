@@ -1,5 +1,6 @@
 /** Takes snapshots of six embedded stores under writes, and opens each with the store's own program. It needs npm, Go and
  * Redis. `SHOAL_STORES_CACHE` names a directory that keeps the installed programs. */
+import * as Tokens from "../../tools/Tokens.ts"
 import { afterAll, beforeAll, expect, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import { randomBytes } from "node:crypto"
@@ -48,7 +49,7 @@ it.each(Stores.names)("restores every snapshot of %s", async (name) => {
     const [acknowledged, copy] = [await countRows(), Fs.mkdtempSync(Path.join(cluster.folder, "copy-"))]
     const { snapshot } = JSON.parse((await node.call(`/system/volumes/${name}/snapshot`, { method: "POST" })).body)
     expect(snapshot).toMatchObject({ isAtomic: true })
-    const exported = await fetch(`${node.http}/system/volumes/${name}/export?snapshot=${snapshot.id}`, {
+    const exported = await Tokens.fetch(`${node.http}/system/volumes/${name}/export?snapshot=${snapshot.id}`, {
       headers: node.headers
     })
     await Fs.promises.writeFile(Path.join(copy, "copy.tar"), await exported.bytes())

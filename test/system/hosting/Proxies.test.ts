@@ -69,28 +69,8 @@ const assertClosed = async ({ url }: Proxies.Proxy, cause: string): Promise<void
 }
 
 describe.each([["root", "root"], ["an unprivileged user", unprivileged]])("A node running as %s", (_, owner) => {
-  it("rejects proxies by default, and accepts direct clients of any user", async () => {
-    const key = (await run("root", "key", "generate")).stdout.trim()
-    await using node = await startNode(owner, `--key=${key}`)
-    const header = `Authorization: Bearer ${(await run("root", "key", "token", `--key=${key}`)).stdout.trim()}`
-    assert.strictEqual((await deploy(node.url)).status, 200)
-    for (const kind of kinds) {
-      await using proxy = await Proxies.start(kind, node)
-      const [program] = kind.split(" ")
-      await assertClosed(proxy, kind === "caddy" ? "through a proxy" : `through a proxy (${program})`)
-      assert.strictEqual((await deploy(proxy.url, { header })).status, 200)
-      // Only root can tell a proxy from another program under the same account.
-      const account = program === "nginx" ? "www-data" : program ?? ""
-      for (const user of ["root", unprivileged, otherUser, "nobody", "daemon", account]) {
-        const expected = user === account && owner !== "root" ? 403 : 200
-        assert.strictEqual((await deploy(node.url, { user })).status, expected, `${user} beside ${kind}`)
-      }
-    }
-    assert.strictEqual((await call(`${node.url}/function/unwanted`)).status, 404)
-  })
-
-  it("demands a token from every client with --admin-auth required", async () => {
-    await using node = await startNode(owner, "--admin-auth=required")
+  it("demands a token from every client", async () => {
+    await using node = await startNode(owner)
     const header = `Authorization: Bearer ${(await run(owner, "key", "token", "--server", node.url)).stdout.trim()}`
     assert.strictEqual((await deploy(node.url)).status, 403)
     assert.strictEqual((await deploy(node.url, { header })).status, 200)
@@ -99,10 +79,10 @@ describe.each([["root", "root"], ["an unprivileged user", unprivileged]])("A nod
     }
     for (const kind of kinds) {
       await using proxy = await Proxies.start(kind, node)
-      await assertClosed(proxy, "--admin-auth required")
+      await assertClosed(proxy, "needs a token")
       assert.strictEqual((await deploy(proxy.url, { header })).status, 200)
       // The CLI can read the token file, but must not send the token to another port.
-      assert.include((await run(owner, "status", "--server", proxy.url)).stderr, "--admin-auth required")
+      assert.include((await run(owner, "status", "--server", proxy.url)).stderr, "needs a token")
     }
     assert.strictEqual((await call(`${node.url}/function/unwanted`)).status, 404)
 
@@ -120,7 +100,7 @@ export default createServer(({ headers }, response) => response.end(JSON.stringi
   .on("upgrade", (_, socket) => socket.end("HTTP/1.1 101 OK\\r\\nConnection: Upgrade\\r\\nUpgrade: websocket\\r\\n\\r\\n"))`
 
   it("serves domains and WebSockets with the client's real address, and nothing else", async () => {
-    await using node = await startNode(unprivileged, "--public=127.0.0.1:0", "--trust-proxy=loopback")
+    await using node = await startNode(unprivileged, "--public=127.0.0.1:0", "--trust-proxy=loopback", "--isolation=off")
     const header = `Authorization: Bearer ${(await run("root", "key", "token", "--server", node.url)).stdout.trim()}`
     const body = JSON.stringify({ service: "shop", bundle: btoa(source), domains: ["shop.test"] })
     assert.strictEqual((await curl("root", "-H", header, "--json", body, `${node.url}/system/functions`)).status, 200)
@@ -139,14 +119,5 @@ export default createServer(({ headers }, response) => response.end(JSON.stringi
     const [response] = await Promise.race([once(request, "upgrade"), once(request, "response")])
     response.socket.destroy()
     assert.strictEqual(response.statusCode, 101)
-  })
-})
-
-describe("A node that shares its account with a proxy", () => {
-  it("tells the proxy from the account's other programs", async () => {
-    await using node = await startNode("www-data")
-    await using proxy = await Proxies.start("nginx", node)
-    assert.strictEqual((await deploy(node.url, { user: "www-data" })).status, 200)
-    await assertClosed(proxy, "through a proxy (nginx)")
   })
 })

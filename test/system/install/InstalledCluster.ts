@@ -1,5 +1,6 @@
 /** Tests a cluster built from the installed package: five CLI nodes, plus an embedded member and a bundled node from
  * each project. */
+import * as Tokens from "../../tools/Tokens.ts"
 import * as Assert from "node:assert/strict"
 import * as Fs from "node:fs"
 import { waitUntil } from "../../tools/Waiting.ts"
@@ -23,7 +24,7 @@ interface Member {
 }
 
 const alive = async (server: string): Promise<ReadonlyArray<Member>> => {
-  const members = await (await fetch(`${server}/system/members`)).json() as ReadonlyArray<Member>
+  const members = await (await Tokens.fetch(`${server}/system/members`)).json() as ReadonlyArray<Member>
   return members.filter(({ status }) => status === "alive")
 }
 

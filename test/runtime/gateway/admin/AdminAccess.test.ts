@@ -10,7 +10,7 @@ it("accepts a stored access token only after the node has caught up, and until i
   const name = TokenText.recordNameOf(credential.hash)
   const accessTokens = new Map([[name, credential]])
   let delay: string | undefined = "catching up"
-  // Without a key or `--admin-auth required`, an invalid token must not fall back to the full access of local programs.
+  // With `--admin-auth off` and no key, an invalid token must not fall back to the full access of local programs.
   const access = new AdminAccess({
     bound: new Set(["127.0.0.1"]),
     accessTokens,
@@ -25,7 +25,10 @@ it("accepts a stored access token only after the node has caught up, and until i
     },
     error: (reason: string) => outcomes.push(reason)
   } as never
-  const check = () => access.check(exchange, (grant) => outcomes.push(grant?.scope))
+  const check = () => {
+    const allowed = access.check(exchange, "the admin API")
+    if (allowed !== undefined) outcomes.push(allowed.grant?.scope)
+  }
   check()
   delay = undefined
   check()
