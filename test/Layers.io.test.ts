@@ -187,6 +187,7 @@ const cases: Record<string, Effect.Effect<void, never, Scope.Scope>> = {
   }),
   "NodeTransport.layer": check(NodeTransport.layer, { ...nothing, provides: [Transport] }),
   "NodeTransport.layerUdp": check(NodeTransport.layerUdp, { ...nothing, provides: [Transport] }),
+  "NodeTransport.layerWith": check(NodeTransport.layerWith({}), { ...nothing, provides: [Transport] }),
   "PeerRpc.layer": check(PeerRpc.layer(), { ...onMember, provides: [PeerNetwork] }),
   "PeerRpc.layerServer": check(
     pingServer,

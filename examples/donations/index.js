@@ -23,7 +23,9 @@ export default {
     if (request.method !== "POST") {
       return Response.json(await env.DONATIONS.get("total", "json") ?? { count: 0, cents: 0 })
     }
-    // Jobs are checked too, because anyone who can reach a node's port 8080 can enqueue one.
+    // Only jobs have this header, because Shoal removes it from other requests.
+    if (request.headers.has("x-shoal-attempt")) return record(await request.json(), env)
+
     const body = await request.clone().text()
     const signature = request.headers.get("x-signature") ?? ""
     if (!isSigned(body, signature, env.WEBHOOK_SECRET)) return new Response("Invalid signature\n", { status: 401 })
@@ -31,11 +33,8 @@ export default {
     const donation = await request.json().catch(() => null)
     if (!donation || !isValid(donation)) return new Response("Invalid id, cents or name\n", { status: 422 })
 
-    // Only jobs have this header, because Shoal removes it from other requests.
-    if (request.headers.has("x-shoal-attempt")) return record(donation, env)
-
     // The webhook stores a job and responds at once.
-    await context.enqueue("donations", body, { headers: { "x-signature": signature } })
+    await context.enqueue("donations", donation)
     return new Response("Accepted\n", { status: 202 })
   },
 

@@ -15,8 +15,9 @@ const plan = (input: Partial<NodeSettings.Input>, command = ["shoal"]) =>
 describe("ServicePlan", () => {
   it("generates the units in examples/systemd from the example's settings", () => {
     const file = Result.getOrThrow(NodeSettings.parseFile("node.json", example("node.json")))
-    const { units, values } = Result.getOrThrow(plan({ file }))
-    expect(values).toEqual(file.values)
+    expect(Result.getOrThrow(plan({ file })).values).toEqual(file.values)
+    // The example has the rest in a drop-in.
+    const { units } = Result.getOrThrow(plan({ file, flags: { isolation: "off" } }))
     expect(units.size).toBe(4)
     for (const [name, text] of units) expect(text).toBe(example(name))
   })
@@ -35,7 +36,8 @@ describe("ServicePlan", () => {
         bind: "eth0:7000",
         rpc: "eth0:7001",
         data: "eth0:9",
-        join: ["a:1", "b:2"]
+        join: ["a:1", "b:2"],
+        isolation: "required"
       })
   })
 

@@ -8,6 +8,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Problems from "../../library/actor/Problems.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import { isLoopback } from "../../library/membership/Loopback.ts"
 import { SettingsError } from "../../library/settings/SettingsError.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as SystemError from "../../os/SystemError.ts"
@@ -20,6 +21,8 @@ export interface Choice {
   readonly isolation: "off" | "required"
   /** Whether it is off only because the node is older than the default. */
   readonly isKeptOff: boolean
+  /** Set if it is off only because the node's addresses are on loopback. */
+  readonly ifReachable?: Choice | undefined
   readonly file: string
 }
 
@@ -40,9 +43,13 @@ const hasRunWithout = (file: string, { homeDir, installed }: Options): boolean =
 /** Call it before the node writes to its directory. */
 export const read = (config: NodeConfig, options: Options): Choice => {
   const file = Path.join(options.homeDir, fileName)
-  const wanted = IsolationSettings.resolve(config)
-  const isKeptOff = config.isolation === undefined && wanted === "required" && hasRunWithout(file, options)
-  return { isolation: isKeptOff ? "off" : wanted, isKeptOff, file }
+  if (config.isolation !== undefined) return { isolation: config.isolation, isKeptOff: false, file }
+
+  const isKeptOff = hasRunWithout(file, options)
+  const ifReachable: Choice = { isolation: isKeptOff ? "off" : "required", isKeptOff, file }
+  return IsolationSettings.resolve(config) === "required"
+    ? ifReachable
+    : { isolation: "off", isKeptOff: false, file, ifReachable }
 }
 
 const keptOff: Problems.Problem = {
@@ -68,3 +75,13 @@ export const save = Effect.fnUntraced(function*({ file, isKeptOff, isolation }: 
       ? Effect.fail(new SettingsError({ reason: "usage", message: `cannot write ${file}: ${cause}` }))
       : Effect.annotateLogs(Effect.logWarning("cannot record the node's isolation"), { file, cause }))
 })
+
+/** An inherited socket may listen on another host than `--http` names, which is known only once the gateway is open. */
+export const confirm = ({ ifReachable }: Choice, host: string): Effect.Effect<void, SettingsError> => {
+  if (ifReachable === undefined || isLoopback(host)) return Effect.void
+  if (ifReachable.isKeptOff) return save(ifReachable)
+
+  const message = `the inherited HTTP socket listens on ${host}, where other machines can call it; ` +
+    "start the node with --isolation required, or with --isolation off"
+  return Effect.fail(new SettingsError({ reason: "usage", message }))
+}

@@ -247,11 +247,8 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     metrics,
     gauges: read,
     tracing: options.telemetry?.tracing,
-    explainNotReady: () => explainNotReady(known, executor, peers),
-    canRoute: () => known.view && known.catalog && known.rejection === undefined,
-    explainRejection: () => known.rejection,
+    ...toStanding(known, executor, peers),
     ownerOf: (token) => kv.ownerOf(token),
-    isMixed: () => known.isMixed === true,
     isYielded: () => listeners.isYielded,
     holdUntil: http.descriptor === undefined ? undefined : clock.now() + holdMs
   })
@@ -390,6 +387,17 @@ const makeHandlers = (
     }
   }
 }
+
+const toStanding = (
+  known: ControlState,
+  executor: Executor.Executor,
+  peers: PeerPool
+): Pick<Router.Options, "explainNotReady" | "canRoute" | "explainRejection" | "isMixed"> => ({
+  explainNotReady: () => explainNotReady(known, executor, peers),
+  canRoute: () => known.view && known.catalog && known.rejection === undefined,
+  explainRejection: () => known.rejection,
+  isMixed: () => known.isMixed === true
+})
 
 /** Explains why the node is not ready, or returns undefined if it is. */
 const explainNotReady = (

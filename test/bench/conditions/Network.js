@@ -3,6 +3,7 @@ import * as Fs from "node:fs"
 import * as Http from "node:http"
 import * as Goal from "../Goal.ts"
 import {
+  tokenOf,
   address,
   call,
   cluster,
@@ -242,17 +243,19 @@ export const jobs = async (options) => {
   Fs.writeFileSync(`${scratch}/job.mjs`, "export default () => new Response('ok')")
   const deployed = await shoal(1, "deploy", `${scratch}/job.mjs`)
   console.log(`handler deploy: ${deployed.ok ? "ok" : deployed.text} in ${seconds(deployed.ms)}`)
-  const producer = (producers, each) => `
+  const producer = (n, producers, each) => `
     const results = [], began = performance.now()
     await Promise.all(Array.from({ length: ${producers} }, async () => { for (let i = 0; i < ${each}; i++) {
       const at = performance.now()
-      const response = await fetch("http://127.0.0.1:8080/async-function/job", { method: "POST", body: "{}" })
+      const response = await fetch("http://127.0.0.1:8080/async-function/job", {
+        method: "POST", body: "{}", headers: { authorization: "Bearer ${tokenOf(n)}" }
+      })
       const { warnings } = await response.json()
       results.push({ ms: performance.now() - at, status: response.status + (warnings ? " with a warning" : "") })
     } }))
     console.log(JSON.stringify({ results, rate: results.length * 1000 / (performance.now() - began) }))`
   for (const [n, producers, each] of [[1, 1, 25], [3, 1, 25], [1, 16, 12]]) {
-    const { out } = await exec(n, [process.execPath, "--input-type=module", "-e", producer(producers, each)])
+    const { out } = await exec(n, [process.execPath, "--input-type=module", "-e", producer(n, producers, each)])
     const { rate, results } = JSON.parse(out)
     console.log(`n${n}, ${producers} producers: ${rate.toFixed(1)} jobs/s, ${summary(results)}`)
   }

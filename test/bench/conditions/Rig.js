@@ -71,6 +71,7 @@ export const start = (n, name, command, { cwd, env } = {}) => {
 export const shoal = (n, ...args) => exec(n, [process.execPath, cli, ...args, "--key-file", keyFile])
 export const curl = async (n, ...args) => (await exec(n, ["curl", "-s", "--noproxy", "*", "-m", "20", ...args])).out
 export const dataDir = (n) => `${scratch}/data${n}`
+export const tokenOf = (n) => Fs.readFileSync(`${dataDir(n)}/admin-token`, "utf8").trim()
 export const logOf = (n) => Fs.readFileSync(`${scratch}/n${n}.log`, "utf8")
 
 /** Starts a node with the settings that `shoal machine add` gives it. */
@@ -98,8 +99,6 @@ export const up = async (n, { fsync, node = process.execPath, profile, uid } = {
     "--public-tls",
     ":443",
     "--isolation",
-    "required",
-    "--admin-auth",
     "required",
     "--key-file",
     keyFile,

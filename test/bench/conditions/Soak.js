@@ -2,6 +2,7 @@
 import * as Fs from "node:fs"
 import * as Http from "node:http"
 import {
+  tokenOf,
   address,
   call,
   cluster,
@@ -66,7 +67,7 @@ export const soak = async (options) => {
   const enqueue = async (i) => {
     const [n, at] = [pick(nodes), performance.now()]
     const url = `http://127.0.0.1:8080/async-function/${pick(names)}/?wait=200&report=http://${address(10)}:9000/${i}`
-    const reply = await curl(n, "-d", "{}", "-w", "%{http_code}", url)
+    const reply = await curl(n, "-H", `authorization: Bearer ${tokenOf(n)}`, "-d", "{}", "-w", "%{http_code}", url)
     if (!reply.endsWith("202")) note(`job ${i} via n${n}: ${reply}`)
     return { id: `/${i}`, ms: performance.now() - at, status: Number(reply.slice(-3)) }
   }

@@ -1,4 +1,5 @@
 /** Starts the queues that the job benchmarks compare. Every job carries the same small body and does nothing. */
+import * as Tokens from "../../tools/Tokens.ts"
 import { type ChildProcess, execFile, spawn } from "node:child_process"
 import { once } from "node:events"
 import * as Fs from "node:fs"
@@ -31,7 +32,10 @@ export const post = async (urls: ReadonlyArray<string>, count: number, flags: Re
   Fs.writeFileSync(Path.join(dir, "body"), body)
   const [requests, clients] = [count / urls.length, Math.floor(concurrency / urls.length)]
   const args = ["--h1", "-n", `${requests}`, "-c", `${clients}`, "-d", Path.join(dir, "body"), ...flags]
-  const reports = await Promise.all(urls.map((url) => run("h2load", [...args, url])))
+  const reports = await Promise.all(urls.map(async (url) => {
+    const { authorization } = url.includes("/async-function/") ? await Tokens.find(url) : {}
+    return run("h2load", [...args, ...authorization === undefined ? [] : ["-H", `authorization: ${authorization}`], url])
+  }))
   Fs.rmSync(dir, { recursive: true })
   for (const { stdout } of reports) if (!stdout.includes(`status codes: ${requests} 2xx`)) throw new Error(stdout)
   const [, mean = "", unit] = /time for request:\s+\S+\s+\S+\s+([\d.]+)(us|ms|s)/.exec(reports[0]?.stdout ?? "") ?? []

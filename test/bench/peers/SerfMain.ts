@@ -93,6 +93,8 @@ const startShoal = async (client: (url: URL) => Post): Promise<Cluster> => {
       `--name=n${i}`,
       "--bind=127.0.0.1:0",
       "--http=127.0.0.1:0",
+      // Serf's RPC listener needs no token either.
+      "--admin-auth=off",
       "--log-level=warn",
       "--json",
       "--on",

@@ -93,7 +93,7 @@ const benchmarks: Readonly<Record<string, (servers: Servers) => Promise<void>>> 
   slow: async (servers) => {
     const run = await fourNodes(servers)
     for (const index of [3, 0]) {
-      const results = await closedLoop({ ...run, path: `${run.path}/${servers.ports[index]}` }, 32)
+      const results = await closedLoop({ ...run, path: `${run.path}/${servers.pids[index]}` }, 32)
       print(`${index === 0 ? "The entry node" : "One peer"} three times slower`, compare(results, 600 + 200 / 3))
     }
   },

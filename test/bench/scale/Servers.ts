@@ -17,7 +17,7 @@ let nextPort = 21_000
 
 export class Servers implements Disposable {
   readonly ports: Array<number> = []
-  readonly #pids: Array<number> = []
+  readonly pids: Array<number> = []
   readonly #folder = Fs.mkdtempSync(Path.join(Os.tmpdir(), "shoal-scale-"))
   #deploys = 0
 
@@ -60,7 +60,7 @@ export class Servers implements Disposable {
   async #spawn(port: number, [command = "", ...args]: ReadonlyArray<string>): Promise<void> {
     const env = { PATH: process.env["PATH"], HOME: this.#folder, TMPDIR: this.#folder, NODE_ENV: "production" }
     const child = spawn(command, args, { env: { ...env, ...Isolation.env }, stdio: ["ignore", "ignore", "inherit"] })
-    if (child.pid !== undefined) this.#pids.push(child.pid)
+    if (child.pid !== undefined) this.pids.push(child.pid)
     this.ports.push(port)
     const deadline = performance.now() + 60_000
     while (!await fetch(`http://127.0.0.1:${port}/readyz`).then(({ ok }) => ok, () => false)) {
@@ -70,7 +70,7 @@ export class Servers implements Disposable {
   }
 
   [Symbol.dispose](): void {
-    for (const pid of this.#pids.flatMap(ProcessTree.pids)) {
+    for (const pid of this.pids.flatMap(ProcessTree.pids)) {
       try {
         process.kill(pid, "SIGKILL")
       } catch {

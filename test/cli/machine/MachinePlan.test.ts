@@ -40,7 +40,8 @@ describe("a machine's settings", () => {
       join: [web.address],
       label: "shop",
       public: ":8000",
-      http: "127.0.0.1:9000"
+      http: "127.0.0.1:9000",
+      isolation: "required"
     })
   })
 

@@ -1,4 +1,5 @@
 /** Tests embedded members on loopback sockets. */
+import * as PeerRpc from "../../../src/library/peers/PeerRpc.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as ConfigProvider from "effect/ConfigProvider"
 import * as Context from "effect/Context"
@@ -77,15 +78,19 @@ describe("NodeMember", () => {
       assert.notInclude(ends, "Failed")
     }).pipe(Effect.scoped, Effect.provide(Logger.layer([]))))
 
-  it.live("warns when other machines can read what it sends, and only then", () =>
+  it.live("needs a key or an explicit option for any address but loopback", () =>
     Effect.gen(function*() {
-      const clear = (bind: string, given: ReadonlyArray<string> = []) =>
-        logged(Effect.scoped(start({ name: "a", bind, advertise: "127.0.0.1:0", keys: given })))
-      const warning = /not encrypted, so anyone on its network can read messages and join the cluster; set the `keys`/
-      assert.match((yield* clear("0.0.0.0:0")).join("\n"), warning)
-      assert.notMatch((yield* clear("0.0.0.0:0", [keys[0]])).join("\n"), warning)
-      assert.notMatch((yield* clear("127.0.0.1:0")).join("\n"), warning)
-    }))
+      const everywhere = { name: "a", bind: "0.0.0.0:0", advertise: "127.0.0.1:0" }
+      const refused = yield* Effect.flip(start(everywhere))
+      assert.include(refused, { _tag: "InvalidConfig", field: "bind" })
+      assert.match(refused.message, /`keys`.*`allowUnencrypted: true`/)
+      yield* Effect.scoped(start({ ...everywhere, keys: [keys[0]] }))
+      yield* Effect.scoped(start({ ...everywhere, allowUnencrypted: true }))
+
+      const member = NodeMember.layer({ name: "a", bind: "127.0.0.1:0" })
+      const calls = yield* Effect.flip(Layer.build(Layer.provide(PeerRpc.layer({ bind: "0.0.0.0:0" }), member)))
+      assert.include(calls.message, "needs a cluster key")
+    }).pipe(Effect.scoped, Effect.provide(Logger.layer([]))))
 
   it.live("names an invalid setting without revealing a key", () =>
     Effect.gen(function*() {

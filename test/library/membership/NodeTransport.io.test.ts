@@ -20,10 +20,11 @@ import { hangTimeoutMs } from "../../tools/Waiting.ts"
 const member = Effect.fnUntraced(function*(
   name: string,
   join: ReadonlyArray<string>,
-  options: Partial<Config.Options> = {}
+  options: Partial<Config.Options> = {},
+  transport = NodeTransport.layer
 ) {
   const layer = Membership.layer({ name, bind: "127.0.0.1:0", join, profile: "local", ...options })
-  const context = yield* Layer.build(Layer.fresh(layer).pipe(Layer.provide(NodeTransport.layer)))
+  const context = yield* Layer.build(Layer.fresh(layer).pipe(Layer.provide(transport)))
   return Context.get(context, Membership.Membership)
 })
 
@@ -61,9 +62,14 @@ describe("Membership on real loopback sockets", () => {
       assert.deepStrictEqual(rejected, {})
     }).pipe(Effect.scoped, Effect.provide(Logger.layer([]))))
 
-  it.live("reaches IPv4 members when bound to all interfaces", () =>
+  it.live("reaches IPv4 members when it is allowed to bind all interfaces", () =>
     Effect.gen(function*() {
-      const a = yield* member("a", [], { bind: "[::]:0", advertise: "127.0.0.1:0" })
+      const everywhere = { bind: "[::]:0", advertise: "127.0.0.1:0" }
+      for (const transport of [NodeTransport.layer, NodeTransport.layerUdp]) {
+        assert.include((yield* Effect.flip(member("a", [], everywhere, transport))).message, "needs a cluster key")
+      }
+
+      const a = yield* member("a", [], everywhere, NodeTransport.layerWith({ allowUnencrypted: true }))
       const b = yield* member("b", [Transport.formatAddress((yield* a.self).address)])
       for (const one of [a, b]) yield* sees(one, "a:alive", "b:alive")
       // b responds to a's pings over IPv4.

@@ -117,7 +117,6 @@ describe("NodeSettings", () => {
         keepAliveMs: 75_000,
         fastHttp: false,
         logsAllRequests: true,
-        adminAuth: "required" as const,
         trustProxy: ["loopback", "10.0.0.0/8", "2001:db8::1"],
         lingerMs: 30_000,
         warmRestore: "off",

@@ -29,7 +29,7 @@ const samples: Required<Values> = {
   acmeEmail: "ops@example.com",
   acmeDirectory: "https://ca.test/",
   acmeCa: "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----",
-  adminAuth: "required",
+  adminAuth: "off",
   isolation: "required",
   grant: ["shop=/srv/shop:rw", "blog=/srv/my media"],
   cgroup: "delegated",

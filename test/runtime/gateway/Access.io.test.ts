@@ -234,7 +234,8 @@ const send = async (listener: Listener, route: Omit<Route, "allowed">, given: Re
   const [method, path] = route.request.split(" ")
   const hosts: Partial<Record<Listener, string>> = { "admin domain": "admin.test", "public TLS": "other.test" }
   const host = (listener === "admin domain" ? undefined : route.host) ?? hosts[listener] ?? "127.0.0.1"
-  const options = { host: "127.0.0.1", port: node.ports[listener], method, path, headers: { host, ...given } }
+  const headers = { host, "content-length": route.body?.length ?? 0, ...given }
+  const options = { host: "127.0.0.1", port: node.ports[listener], method, path, headers }
   const request = listener in hosts
     ? Https.request({ ...options, servername: "admin.test", checkServerIdentity: () => undefined, agent: agents.tls })
     : Http.request({ ...options, agent: agents.plain })
@@ -255,8 +256,8 @@ describe("Access", () => {
   it.for([...ownRoutes, ...adminRoutes])("$request", async (route) => {
     for (const listener of listeners) {
       if (listener === "admin domain" && route.host !== undefined) continue
-      const served: Array<Caller> = []
-      for (const caller of callersAt(listener)) if (await isAllowed(listener, route, caller)) served.push(caller)
+      const verdicts = await Promise.all(callersAt(listener).map((caller) => isAllowed(listener, route, caller)))
+      const served = callersAt(listener).filter((_, at) => verdicts[at])
 
       const expected = callersAt(listener).filter((caller) => route.allowed[listener]?.includes(caller))
       expect(served, listener).toEqual(expected)

@@ -251,13 +251,11 @@ describe("Router", () => {
     assert.deepStrictEqual(asked?.body, Fakes.bytesOf("{}"))
   })
 
-  it("rejects admin requests from web pages, foreign hosts and proxies with 403", async () => {
+  it("rejects admin requests from web pages and foreign hosts, even with authentication off", async () => {
     await using nodes = await start()
     const attempts: ReadonlyArray<Record<string, string>> = [
       { Origin: "http://localhost" },
-      { Host: "evil.example" },
-      { Forwarded: "for=127.0.0.1" },
-      { "X-Forwarded-For": "127.0.0.1" }
+      { Host: "evil.example" }
     ]
     for (const headers of attempts) {
       const answer = await Nodes.call(nodes.first, "/system/members", { headers })

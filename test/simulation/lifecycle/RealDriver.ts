@@ -85,6 +85,7 @@ export class RealDriver implements Driver {
       ...Object.entries(ports).map(([flag, port]) => `--${flag}=${Namespaces.hostOf(machine)}:${port}`),
       ...peers.flatMap((peer) => gossipPorts.map((port) => `--join=${Namespaces.hostOf(peer)}:${port}`)),
       "--linger=200ms",
+      "--isolation=off",
       `--infrastructure=${this.#infrastructure}`,
       `--releases=${this.#releases}`,
       "--release-policy=minor,announce",

@@ -92,8 +92,10 @@ describe.runIf(process.platform === "linux")("A node that other machines can cal
   it("exits and names both choices if it cannot", async () => {
     const both = /--isolation required: .*--isolation off/
     await expect(cluster.add("keyless", { args: [isPublic], join: [] })).rejects.toThrow(both)
-    await expect(cluster.add("bare", { args: [isPublic], env: { ...env, PATH: "/absent" }, join: [] })).rejects
-      .toThrow(/bwrap is not in PATH.*--isolation off/)
+
+    const addresses = ["--bind=127.0.0.1:0", "--http=127.0.0.1:0", isPublic]
+    const bare = await shoal(["up", ...addresses, `--data-dir=${cluster.folder}/bare`], { env: { ...env, PATH: "/absent" } })
+    expect(bare).toMatchObject({ code: 2, stderr: expect.stringMatching(/bwrap is not in PATH.*--isolation off/s) })
   })
 
   it("keeps isolation off in the directory of an earlier release, until its operator has chosen", async () => {

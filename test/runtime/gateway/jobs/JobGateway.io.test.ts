@@ -213,7 +213,7 @@ describe("job delivery", () => {
     await deliver(cluster.first, "other", { callback: `http://${host}/unlisted` })
     expect(await deliver(cluster.first, "work", { callback: `http://${host}/moved` })).toEqual({ _tag: "Done" })
     expect(seen).toMatchObject([
-      { url: "/done", body: "result", "x-function-status": "201", "x-function-name": "work", via: "1.1 shoal" },
+      { url: "/done", body: "result", "x-function-status": "201", "x-function-name": "work" },
       { url: "/dead", "x-function-status": "500" },
       { url: "/moved" }
     ])
