@@ -2,7 +2,6 @@
  *
  * `--part restart` skips the join, and `SHOAL_MANY` sets the number of functions. Each function has its own bundle.
  * CPU time covers all threads, including the executor's, until a few seconds after the catalog has loaded. */
-import * as Tokens from "../tools/Tokens.ts"
 import * as Crypto from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
@@ -12,6 +11,7 @@ import * as Manifest from "../../src/contract/Manifest.ts"
 import { seal } from "../../src/library/cluster/Store.ts"
 import { LocalCluster, type Node } from "../system/e2e/LocalCluster.ts"
 import * as PreviousRelease from "../tools/PreviousRelease.ts"
+import * as Tokens from "../tools/Tokens.ts"
 import * as Builds from "./Builds.ts"
 import * as ProcessTree from "./functions/ProcessTree.ts"
 import { median, type Row, row } from "./Row.ts"

@@ -1,4 +1,3 @@
-import * as Tokens from "../tools/Tokens.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as Cause from "effect/Cause"
 import * as Exit from "effect/Exit"
@@ -8,6 +7,7 @@ import { join } from "node:path"
 import { afterAll } from "vitest"
 import { CommandError, UsageError } from "../../src/cli/Failure.ts"
 import * as Program from "../../src/cli/Program.ts"
+import * as Tokens from "../tools/Tokens.ts"
 import * as Spawned from "./fixtures/Spawned.ts"
 
 const folder = mkdtempSync(join(tmpdir(), "shoal-cli-"))

@@ -12,7 +12,8 @@ export const isMissing = (path: string, headers: object = {}): boolean =>
   (path.startsWith("/system/") || Target.isRestricted(path)) &&
   !Object.keys(headers).some((name) => /^(?:authorization|x-shoal-token|host)$/i.test(name))
 
-const toHeaders = (token: string | undefined): Headers => token === undefined ? {} : { authorization: `Bearer ${token}` }
+const toHeaders = (token: string | undefined): Headers =>
+  token === undefined ? {} : { authorization: `Bearer ${token}` }
 
 /** The headers for the node in `dataDir`, which are empty if it has no token. */
 export const read = (dataDir: string): Headers => {
@@ -23,7 +24,11 @@ export const read = (dataDir: string): Headers => {
 /** The headers for the node at `url`, which are empty if it offers no token. */
 export const find = (url: string | URL): Promise<Headers> =>
   new Promise((resolve, reject) => {
-    const options = { agent: false, headers: { "x-shoal-challenge": "test" }, signal: AbortSignal.timeout(hangTimeoutMs) }
+    const options = {
+      agent: false,
+      headers: { "x-shoal-challenge": "test" },
+      signal: AbortSignal.timeout(hangTimeoutMs)
+    }
     Http.get(new URL("/system/token", url), options, (response) => {
       resolve(toHeaders(LocalToken.accept("test", response)))
       response.resume()

@@ -3,7 +3,6 @@ import * as Fs from "node:fs"
 import * as Http from "node:http"
 import * as Goal from "../Goal.ts"
 import {
-  tokenOf,
   address,
   call,
   cluster,
@@ -28,7 +27,8 @@ import {
   sleep,
   start,
   summary,
-  tally
+  tally,
+  tokenOf
 } from "./Rig.js"
 
 const otherThan = (home) => nodes.filter((n) => n !== home)

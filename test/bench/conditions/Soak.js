@@ -2,7 +2,6 @@
 import * as Fs from "node:fs"
 import * as Http from "node:http"
 import {
-  tokenOf,
   address,
   call,
   cluster,
@@ -18,7 +17,8 @@ import {
   shoal,
   sleep,
   summary,
-  tally
+  tally,
+  tokenOf
 } from "./Rig.js"
 
 /** Each app's heap, in megabytes. Together they fit in the cluster, but not on one node. */

@@ -1,5 +1,4 @@
 /** Starts the queues that the job benchmarks compare. Every job carries the same small body and does nothing. */
-import * as Tokens from "../../tools/Tokens.ts"
 import { type ChildProcess, execFile, spawn } from "node:child_process"
 import { once } from "node:events"
 import * as Fs from "node:fs"
@@ -11,6 +10,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { promisify } from "node:util"
 import type * as JobSchemas from "../../../src/platform/api/JobSchemas.ts"
 import { LocalCluster, request } from "../../system/e2e/LocalCluster.ts"
+import * as Tokens from "../../tools/Tokens.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 
 const run = promisify(execFile)
@@ -34,7 +34,11 @@ export const post = async (urls: ReadonlyArray<string>, count: number, flags: Re
   const args = ["--h1", "-n", `${requests}`, "-c", `${clients}`, "-d", Path.join(dir, "body"), ...flags]
   const reports = await Promise.all(urls.map(async (url) => {
     const { authorization } = url.includes("/async-function/") ? await Tokens.find(url) : {}
-    return run("h2load", [...args, ...authorization === undefined ? [] : ["-H", `authorization: ${authorization}`], url])
+    return run("h2load", [
+      ...args,
+      ...authorization === undefined ? [] : ["-H", `authorization: ${authorization}`],
+      url
+    ])
   }))
   Fs.rmSync(dir, { recursive: true })
   for (const { stdout } of reports) if (!stdout.includes(`status codes: ${requests} 2xx`)) throw new Error(stdout)

@@ -1,5 +1,4 @@
 /** Tests embedded members on loopback sockets. */
-import * as PeerRpc from "../../../src/library/peers/PeerRpc.ts"
 import { assert, describe, it } from "@effect/vitest"
 import * as ConfigProvider from "effect/ConfigProvider"
 import * as Context from "effect/Context"
@@ -21,6 +20,7 @@ import { Membership } from "../../../src/library/membership/Membership.ts"
 import { formatAddress, Transport } from "../../../src/library/membership/Transport.ts"
 import * as PeerMeta from "../../../src/library/peers/PeerMeta.ts"
 import * as PeerNetwork from "../../../src/library/peers/PeerNetwork.ts"
+import * as PeerRpc from "../../../src/library/peers/PeerRpc.ts"
 import * as Tags from "../../../src/library/peers/Tags.ts"
 import * as NodeSettings from "../../../src/platform/config/NodeSettings.ts"
 

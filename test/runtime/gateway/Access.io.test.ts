@@ -45,7 +45,13 @@ const accessToken = (name: string): string => `shoal_${name.replace(" ", "-").pa
 /** `shop` is the function that the routes name, and `bank` is another. Each instance sends its key-value token. */
 const instances = ["shop", "bank", "preview"] as const
 const full = ["cluster", "local", "dashboard"] as const
-const callers = ["stranger", "forged", ...instances, ...full, ...Object.keys(grants) as Array<keyof typeof grants>] as const
+const callers = [
+  "stranger",
+  "forged",
+  ...instances,
+  ...full,
+  ...Object.keys(grants) as Array<keyof typeof grants>
+] as const
 type Caller = typeof callers[number]
 
 const admins: ReadonlyArray<Caller> = [...full, "admin"]
@@ -271,9 +277,12 @@ describe("Access", () => {
   })
 
   it("has decided on every path that a router names", () => {
-    const routers = Fs.globSync("src/runtime/gateway/{Router.ts,public/PublicRouter.ts,ingress/RouteTable.ts,admin/*.ts}", {
-      cwd: root
-    })
+    const routers = Fs.globSync(
+      "src/runtime/gateway/{Router.ts,public/PublicRouter.ts,ingress/RouteTable.ts,admin/*.ts}",
+      {
+        cwd: root
+      }
+    )
     const files = [...routers, "src/contract/protocol/Target.ts", "src/node/agent/AgentServer.ts"]
     const named = files.flatMap((file) => read(file).match(/(?<=["`])\/[a-z.][\w./-]*(?=")/g) ?? [])
     const paths = [...ownRoutes, ...adminRoutes].map(({ request }) => request.split(" ")[1] ?? "")

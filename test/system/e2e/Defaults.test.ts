@@ -46,7 +46,9 @@ describe("A node on loopback", () => {
 
     expect(await cli("invoke", `preview@${version}`)).toMatchObject({ code: 0, stdout: own })
     expect(await cli("invoke", "preview", "--async")).toMatchObject({ code: 0 })
-    expect((await request(`${node.http}/async-function/preview`, { method: "POST", isAnonymous: true })).status).toBe(403)
+    expect((await request(`${node.http}/async-function/preview`, { method: "POST", isAnonymous: true })).status).toBe(
+      403
+    )
   })
 
   it("takes a workflow's events only from its own function, even within a group", async () => {
@@ -94,7 +96,9 @@ describe.runIf(process.platform === "linux")("A node that other machines can cal
     await expect(cluster.add("keyless", { args: [isPublic], join: [] })).rejects.toThrow(both)
 
     const addresses = ["--bind=127.0.0.1:0", "--http=127.0.0.1:0", isPublic]
-    const bare = await shoal(["up", ...addresses, `--data-dir=${cluster.folder}/bare`], { env: { ...env, PATH: "/absent" } })
+    const bare = await shoal(["up", ...addresses, `--data-dir=${cluster.folder}/bare`], {
+      env: { ...env, PATH: "/absent" }
+    })
     expect(bare).toMatchObject({ code: 2, stderr: expect.stringMatching(/bwrap is not in PATH.*--isolation off/s) })
   })
 

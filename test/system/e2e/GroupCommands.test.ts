@@ -1,11 +1,11 @@
 /** Tests the commands that manage groups on real nodes. */
-import * as Tokens from "../../tools/Tokens.ts"
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import type * as Schemas from "../../../src/platform/api/Schemas.ts"
 import * as Spawned from "../../cli/fixtures/Spawned.ts"
+import * as Tokens from "../../tools/Tokens.ts"
 import { LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
 let cluster: LocalCluster

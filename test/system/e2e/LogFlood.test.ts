@@ -1,10 +1,10 @@
 /** Tests the cluster log with noisy functions, many readers and stalled readers. */
-import * as Tokens from "../../tools/Tokens.ts"
 import { afterEach, assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Http from "node:http"
 import { setTimeout as sleep } from "node:timers/promises"
 import type * as Event from "../../../src/platform/telemetry/logs/Event.ts"
+import * as Tokens from "../../tools/Tokens.ts"
 import { LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const deploy = async (node: Node, service: string, code: string): Promise<number> => {
@@ -48,7 +48,10 @@ const follow = (node: Node, query: string, options: { readonly paused?: boolean 
     texts: []
   }
   let rest = ""
-  const request = Http.get(`${node.http}/system/logs?follow=true&${query}`, { agent: false, headers: Tokens.read(node.dataDir) }, (response) => {
+  const request = Http.get(`${node.http}/system/logs?follow=true&${query}`, {
+    agent: false,
+    headers: Tokens.read(node.dataDir)
+  }, (response) => {
     seen.status = response.statusCode ?? 0
     response.on("error", () => {})
     if (options.paused === true) return void response.pause()

@@ -1,10 +1,10 @@
 /** Tests the cluster log as nodes stop and restart. */
-import * as Tokens from "../../tools/Tokens.ts"
 import { afterEach, assert, describe, it } from "@effect/vitest"
 import { spawn } from "node:child_process"
 import * as Http from "node:http"
 import type * as Event from "../../../src/platform/telemetry/logs/Event.ts"
 import { bundled } from "../../tools/Command.ts"
+import * as Tokens from "../../tools/Tokens.ts"
 import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const code = `export default (request) => {
@@ -22,7 +22,9 @@ const deploy = async (node: Node): Promise<void> => {
 const follow = (node: Node): { readonly events: ReadonlyArray<Event.Event>; readonly end: () => void } => {
   const events: Array<Event.Event> = []
   let rest = ""
-  const request = Http.get(`${node.http}/system/logs?function=hello&follow=true`, { headers: Tokens.read(node.dataDir) }, (response) => {
+  const request = Http.get(`${node.http}/system/logs?function=hello&follow=true`, {
+    headers: Tokens.read(node.dataDir)
+  }, (response) => {
     response.setEncoding("utf8").on("data", (text: string) => {
       const lines = (rest + text).split("\n")
       rest = lines.pop() ?? ""

@@ -73,7 +73,8 @@ describe("a cluster with a key", () => {
 
   it("requires the key for the admin API", async () => {
     const node = cluster.node("n2")
-    const ask = (headers: Record<string, string> = {}) => request(`${node.http}/system/members`, { headers, isAnonymous: true })
+    const ask = (headers: Record<string, string> = {}) =>
+      request(`${node.http}/system/members`, { headers, isAnonymous: true })
     assert.strictEqual((await ask()).status, 403)
     assert.strictEqual((await ask({ authorization: `Bearer ${await tokenOf(newKey())}` })).status, 403)
     assert.strictEqual((await ask({ authorization: `Bearer ${await tokenOf(key)}` })).status, 200)

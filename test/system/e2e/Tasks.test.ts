@@ -1,9 +1,9 @@
 /** Tests release commands, one-off commands, background processes, updates and restarts on real nodes. */
-import * as Tokens from "../../tools/Tokens.ts"
 import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import type * as Schemas from "../../../src/platform/api/Schemas.ts"
+import * as Tokens from "../../tools/Tokens.ts"
 import { ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const secret = "correct-horse-battery"

@@ -1,6 +1,5 @@
 /** Takes snapshots of six embedded stores under writes, and opens each with the store's own program. It needs npm, Go and
  * Redis. `SHOAL_STORES_CACHE` names a directory that keeps the installed programs. */
-import * as Tokens from "../../tools/Tokens.ts"
 import { afterAll, beforeAll, expect, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import { randomBytes } from "node:crypto"
@@ -8,6 +7,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { promisify } from "node:util"
 import * as Project from "../../bundler/Project.ts"
+import * as Tokens from "../../tools/Tokens.ts"
 import { adminHeaders, LocalCluster, type Node, shoal } from "./LocalCluster.ts"
 import * as Stores from "./stores/Stores.ts"
 

@@ -100,7 +100,12 @@ export default createServer(({ headers }, response) => response.end(JSON.stringi
   .on("upgrade", (_, socket) => socket.end("HTTP/1.1 101 OK\\r\\nConnection: Upgrade\\r\\nUpgrade: websocket\\r\\n\\r\\n"))`
 
   it("serves domains and WebSockets with the client's real address, and nothing else", async () => {
-    await using node = await startNode(unprivileged, "--public=127.0.0.1:0", "--trust-proxy=loopback", "--isolation=off")
+    await using node = await startNode(
+      unprivileged,
+      "--public=127.0.0.1:0",
+      "--trust-proxy=loopback",
+      "--isolation=off"
+    )
     const header = `Authorization: Bearer ${(await run("root", "key", "token", "--server", node.url)).stdout.trim()}`
     const body = JSON.stringify({ service: "shop", bundle: btoa(source), domains: ["shop.test"] })
     assert.strictEqual((await curl("root", "-H", header, "--json", body, `${node.url}/system/functions`)).status, 200)

@@ -1,8 +1,8 @@
 /** Tests a cluster built from the installed package: five CLI nodes, plus an embedded member and a bundled node from
  * each project. */
-import * as Tokens from "../../tools/Tokens.ts"
 import * as Assert from "node:assert/strict"
 import * as Fs from "node:fs"
+import * as Tokens from "../../tools/Tokens.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import type { Project, Running } from "./Project.ts"
 
