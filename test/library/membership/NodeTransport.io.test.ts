@@ -21,7 +21,7 @@ const member = Effect.fnUntraced(function*(
   name: string,
   join: ReadonlyArray<string>,
   options: Partial<Config.Options> = {},
-  transport = NodeTransport.layer
+  transport: Layer.Layer<Transport.Transport> = NodeTransport.layer
 ) {
   const layer = Membership.layer({ name, bind: "127.0.0.1:0", join, profile: "local", ...options })
   const context = yield* Layer.build(Layer.fresh(layer).pipe(Layer.provide(transport)))

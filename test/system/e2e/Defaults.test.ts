@@ -95,7 +95,7 @@ describe.runIf(process.platform === "linux")("A node that other machines can cal
     const both = /--isolation required: .*--isolation off/
     await expect(cluster.add("keyless", { args: [isPublic], join: [] })).rejects.toThrow(both)
 
-    const addresses = ["--bind=127.0.0.1:0", "--http=127.0.0.1:0", isPublic]
+    const addresses = ["--name=bare", "--bind=127.0.0.1:0", "--http=127.0.0.1:0", isPublic]
     const bare = await shoal(["up", ...addresses, `--data-dir=${cluster.folder}/bare`], {
       env: { ...env, PATH: "/absent" }
     })
