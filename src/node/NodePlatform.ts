@@ -56,7 +56,7 @@ const findNamespace = (catalog: Catalog["Service"], name: string): Lookup =>
 const fetchWith = (token: string | undefined): typeof fetch => (url, init) => {
   const headers = new Headers(init?.headers)
   if (token !== undefined) headers.set(Target.tokenHeader, token)
-  return fetch(url, { ...init, headers })
+  return Enqueue.own.fetch(url, { ...init, headers })
 }
 
 const make = Effect.fnUntraced(function*(token: string | undefined) {

@@ -36,5 +36,7 @@ export const find = (url: string | URL): Promise<Headers> =>
   })
 
 /** `fetch`, with the token of the node that it asks. */
-export const fetch = async (url: string | URL, init: RequestInit & { headers?: Headers } = {}): Promise<Response> =>
-  globalThis.fetch(url, { ...init, headers: { ...await find(url), ...init.headers } })
+export const fetch = async (
+  url: string | URL,
+  init: Omit<RequestInit, "headers"> & { headers?: Headers } = {}
+): Promise<Response> => globalThis.fetch(url, { ...init, headers: { ...await find(url), ...init.headers } })

@@ -1,8 +1,8 @@
 /** Authenticates client commands. If the user supplied no token or cluster key, the node's local token is used.
  *
- * Tokens are sent only to `/system/*`, and with a job or a call to a version, in a header that no function sees. The local token is not cached: before each request, the
- * node must prove that it already knows the token. A process that takes over the node's port therefore cannot
- * obtain the token. */
+ * Tokens are sent only to `/system/*`, and with a job or a call to a version, in a header that no function sees.
+ * The local token is not cached: before each request, the node must prove that it already knows the token. A process
+ * that takes over the node's port therefore cannot obtain the token. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import type { IncomingMessage } from "node:http"

@@ -326,7 +326,7 @@ describe("The local listener", () => {
 describe("A socket that was taken over in an upgrade", () => {
   it("accepts the jobs of this machine only while instances of 0.11.0 may be using it", async () => {
     const { fd } = Reflect.get(Net, "_createServerHandle")("127.0.0.1", 0, 4)
-    await using other = await start().then((each) => ({ ...each, [Symbol.asyncDispose]: each.gateway.close }))
+    await using other = await start().then((each) => ({ ...each, [Symbol.asyncDispose]: () => each.gateway.close() }))
     const shared = await other.gateway.takeAddress(fd)
     const statusAt = async (address: Listeners.Address) =>
       (await Nodes.call(address, "/async-function/shop/.shoal/jobs/.workflow", { method: "POST" })).status

@@ -74,7 +74,10 @@ export class AdminAccess {
   /** Returns undefined once it has responded with an error. `subject` names what the request has asked for. */
   check(exchange: Exchange, subject: string): Allowed | undefined {
     const delay = this.#explainDelay(exchange)
-    if (delay !== undefined) return void exchange.error("unavailable", { message: delay })
+    if (delay !== undefined) {
+      exchange.error("unavailable", { message: delay })
+      return undefined
+    }
 
     const verdict = this.#authenticate(exchange)
     if (typeof verdict !== "string") return verdict
@@ -83,7 +86,8 @@ export class AdminAccess {
     const { localToken, metrics } = this.#options
     const offer = localToken === undefined ? [] : LocalToken.offer(localToken, exchange.request)
     if (offer.length === 0) metrics.reject("guard")
-    return void exchange.error("forbidden", { message: `${subject} needs a token: ${verdict}` }, offer)
+    exchange.error("forbidden", { message: `${subject} needs a token: ${verdict}` }, offer)
+    return undefined
   }
 
   /** Returns the reason if the request is refused. */
