@@ -13,7 +13,7 @@ const { BIND: bind = "127.0.0.1:0", RELEASE: release } = process.env
 const runtime = ManagedRuntime.make(
   Layer.merge(Handover.layerMap(Times, { schema: Schema.Finite }), Handover.layer).pipe(
     Layer.provideMerge(Roles.layer),
-    Layer.provideMerge(NodeMember.layer({ name, bind, join, release })),
+    Layer.provideMerge(NodeMember.layer({ name, bind, join, release, allowUnencrypted: true })),
     Layer.provideMerge(Logger.layer([]))
   )
 )
