@@ -103,8 +103,6 @@ spec:
                 secretKeyRef:
                   name: shoal
                   key: key
-            - name: SHOAL_ADMIN_AUTH
-              value: required
             - name: SHOAL_BIND
               value: $(POD_IP):7946
             - name: SHOAL_RPC
