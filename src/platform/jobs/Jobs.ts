@@ -60,8 +60,8 @@ const cancel = Effect.fnUntraced(function*(
 
   const change = Option.getOrUndefined(yield* store.cancel(id))
   if (change?.changed !== true) return { state: change?.job.state ?? null }
-  // An attempt may have begun since the lookup.
-  return { state: change.job.attempts > before.attempts ? "running" : before.state }
+  const mayRun = change.job.attempts > before.attempts || (before.state === "waiting" && change.isUnconfirmed === true)
+  return { state: mayRun ? "running" : before.state }
 })
 
 /** Runs one attempt of a job. */

@@ -49,7 +49,12 @@ export class JobRpc extends RpcGroup.make(
   Rpc.make("JobChange", {
     payload: { id: Schema.String, action: Schema.Literals(["retry", "cancel", "none"]) },
     success: Schema.NullOr(
-      Schema.Struct({ job: Job.Job, changed: Schema.Boolean, copies: Schema.optional(Schema.Finite) })
+      Schema.Struct({
+        job: Job.Job,
+        changed: Schema.Boolean,
+        copies: Schema.optional(Schema.Finite),
+        isUnconfirmed: Schema.optional(Schema.Boolean)
+      })
     ),
     error
   }),

@@ -57,6 +57,8 @@ export interface StoredJob extends Job.Job {
 export interface Change {
   readonly job: Job.Job
   readonly changed: boolean
+  /** Whether a node that may have a copy of the job has not seen the change, and so may still run the job. */
+  readonly isUnconfirmed?: boolean | undefined
 }
 
 type Base = PersistedQueue.PersistedQueueStore["Service"]

@@ -3,7 +3,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import type { DiskHealth } from "./DiskHealth.ts"
 import type { JobDisk } from "./JobDisk.ts"
-import type { Handlers } from "./JobPeers.ts"
+import type { Handlers, JobPeers } from "./JobPeers.ts"
 import * as JobRecord from "./JobRecord.ts"
 import type { Repair } from "./Repair.ts"
 import type { Replicator } from "./Replicator.ts"
@@ -14,6 +14,7 @@ type Record = JobRecord.JobRecord
 
 export interface Options {
   readonly disk: JobDisk
+  readonly peers: JobPeers
   readonly roster: Roster
   readonly replicator: Replicator
   readonly repair: Repair
@@ -26,7 +27,7 @@ export const newest = (records: ReadonlyArray<Record | undefined>): Record | und
   records.filter((record) => record !== undefined)
     .sort((a, b) => Number(JobRecord.isHeld(b)) - Number(JobRecord.isHeld(a)) || JobRecord.compare(a, b)).at(-1)
 
-export const make = ({ disk, health, onWaiting, repair, replicator, roster }: Options) => {
+export const make = ({ disk, health, onWaiting, peers, repair, replicator, roster }: Options) => {
   const { self } = roster
 
   /** Queries all other nodes. Fails if too many nodes do not respond, because all copies of a job could then be on
@@ -55,7 +56,12 @@ export const make = ({ disk, health, onWaiting, repair, replicator, roster }: Op
     const result = yield* disk.run("change", { id, action, now: yield* Clock.currentTimeMillis })
     if (result === undefined) return null
     if (result.record.state === "waiting") onWaiting(result.record.queue)
-    return { job: JobRecord.toJob(result.record), changed: result.changed, copies: yield* repair.secure(id) }
+    const { changed, record } = result
+    const copies = yield* repair.secure(id)
+    const isReached = (holder: string) => roster.isLive(holder) && roster.troubleOf(holder) !== "silent"
+    // A job that has moved does not remember its former holders, so any absent node may be one of them.
+    const isUnconfirmed = !record.holders.every(isReached) || (record.term > 0 && (yield* peers.hasAbsent))
+    return { job: JobRecord.toJob(record), changed, copies, isUnconfirmed }
   })
 
   /** Asks a job's steward to apply an action to the job. */

@@ -110,6 +110,7 @@ describe("the PostgreSQL store", () => {
       yield* open(postgres.url, true, {
         ...JobPeers.none("n1"),
         nodes: Effect.succeed([{ id: "n2", bootId: 1 }]),
+        hasAbsent: Effect.succeed(false),
         call: (_, use) => Effect.orDie(use(handlers))
       })
       yield* awaitProblems(/the embedded store is used by n2/)

@@ -119,6 +119,18 @@ describe("EmbeddedStore in a cluster", () => {
     assert.strictEqual(cluster.runs.get("a"), 1)
   })
 
+  it.each([0, 30_000])("does not confirm a cancellation %i ms after a holder was cut off", (ms) => {
+    const cluster = start(6)
+    const isUnconfirmed = (id: string) =>
+      Option.getOrThrow(cluster.run("n1", (store) => store.cancel(id))).isUnconfirmed
+    for (const id of ["a", "b"]) cluster.run("n1", (store) => store.enqueue(job(id, hour)))
+    assert.isFalse(isUnconfirmed("a"))
+
+    cluster.isolate(cluster.holdersOf("b").filter((id) => id !== "n1").slice(0, 1))
+    cluster.world.runFor(ms)
+    assert.isTrue(isUnconfirmed("b"))
+  })
+
   it("refuses jobs while the queue is full", () => {
     const cluster = start(1, { maxPending: 1 })
     cluster.run("n1", (store) => store.enqueue(job("a", hour)))

@@ -109,6 +109,7 @@ export class SimCluster {
       self: node.id,
       bootId: node.bootId,
       nodes: Effect.sync(() => [...node.view.values()]),
+      hasAbsent: Effect.sync(() => [...this.nodes.keys()].some((id) => id !== node.id && !node.view.has(id))),
       changes: Stream.fromEffectRepeat(Effect.andThen(node.changed.await, node.changed.close)),
       call: (id, use) =>
         Effect.callback((resume) => {
