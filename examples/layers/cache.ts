@@ -8,7 +8,7 @@ import { Handover, NodeMember, Roles } from "shoal"
 
 export class Cache extends Context.Service<Cache, Handover.ReplicatedMap<string>>()("Cache") {}
 
-export const cache = Handover.layerMap(Cache, { schema: Schema.String }).pipe(
+export const cache = Handover.layerMap(Cache, { schema: Schema.String, prefer: "availability" }).pipe(
   Layer.provideMerge(Roles.layerWith({ group: "cache" }))
 )
 

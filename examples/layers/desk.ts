@@ -14,7 +14,7 @@ class Desk extends Context.Service<Desk, Mailbox.Mailbox<string>>()("Desk") {}
 const serve = Effect.map(Last, ({ modify }) => (customer: string) =>
   modify((last) => [last + 1, last + 1]).pipe(
     Effect.flatMap((ticket) => Console.log(`ticket ${ticket} for ${customer}`)),
-    Effect.catchTag("NotMaster", () => Effect.void)
+    Effect.catchTag(["NotMaster", "InDoubt"], () => Effect.void)
   ))
 
 const desk = Mailbox.layer(Desk, serve, { capacity: 100 }).pipe( // mailbox: serves requests in order

@@ -66,9 +66,8 @@ const routes = HttpRouter.use(Effect.fnUntraced(function*(router) {
 HttpRouter.serve(routes, { disableLogger: true }).pipe(
   Layer.provide(NodeHttpServer.layerConfig(createServer, { port: Config.withDefault(Config.Port("PORT"), 3000) })),
   Layer.provide(RateLimiter.layer),
-  // Two of three members are a majority, so the smaller side of a partition stops admitting requests.
-  Layer.provide(SharedStores.layerRateLimiterStore({ minMembers: 2 })),
-  Layer.provide(SharedMap.layer(Leases, { schema: Schema.String, minMembers: 2 })),
+  Layer.provide(SharedStores.layerRateLimiterStore()),
+  Layer.provide(SharedMap.layer(Leases, { schema: Schema.String })),
   Layer.provide(Roles.layer),
   Layer.provide(NodeMember.layerFromEnv),
   Layer.launch,

@@ -7,7 +7,7 @@ export class Last extends Context.Service<Last, Handover.State<number>>()("Last"
 const last = Handover.layerState(Last, { schema: Schema.Int, initial: 0 })
 
 // Mailbox: one consumer serves the requests in order, and a full queue rejects new ones.
-type Request = Mailbox.Reply<number, Handover.NotMaster>
+type Request = Mailbox.Reply<number, Handover.InDoubt | Handover.NotMaster>
 export class Desk extends Context.Service<Desk, Mailbox.Mailbox<Request>>()("Desk") {}
 export const serve = Effect.map(
   Last,

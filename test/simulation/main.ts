@@ -29,6 +29,11 @@ export const simulations: Dispatcher.Entries = {
     file: "simulation/election/main.ts",
     nodeFlags
   },
+  lease: {
+    summary: "One leader and no repeated ticket, through crashes, partitions, pauses and an upgrade",
+    file: "simulation/lease/main.ts",
+    nodeFlags
+  },
   network: {
     summary: "Library members behind one DNS name, a firewall, a flapping link or a small MTU, and after losing a map",
     file: "simulation/network/main.ts",

@@ -8,10 +8,20 @@ const masterOf = (reign: typeof Reign.Wire.Type | undefined): string =>
 /** The request reached a node that is not the master. Nothing changed. If `reign` names a newer master, send the
  * request to that node. */
 export class NotMaster extends Schema.TaggedError<NotMaster>()("NotMaster", {
-  reign: Schema.UndefinedOr(Reign.Wire)
+  reign: Schema.UndefinedOr(Reign.Wire),
+  /** Set if this node has the role, but may not act as master. */
+  obstacle: Schema.optionalKey(Schema.String)
 }) {
   override get message(): string {
-    return `this node is not the master; ${masterOf(this.reign)}`
+    return this.obstacle ?? `this node is not the master; ${masterOf(this.reign)}`
+  }
+}
+
+/** The master applied an update, but could not confirm that its voters have it. The update may or may not last. Do not
+ * use its result, and retry only if applying it twice is harmless. */
+export class InDoubt extends Schema.TaggedError<InDoubt>()("InDoubt", { detail: Schema.String }) {
+  override get message(): string {
+    return `${this.detail}, so the update may or may not take effect`
   }
 }
 

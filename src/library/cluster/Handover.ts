@@ -25,7 +25,17 @@ export {
   type State,
   type StateOptions
 } from "../replicated/Replicated.ts"
+export { InDoubt } from "./ClusterError.ts"
 export { Busy, type HandedOver, Handover, HandoverRefused, NotMaster, replace } from "./handover/HandoverService.ts"
+
+/** Lets every state go on that is waiting because most of its voters have restarted. Each continues from the newest copy
+ * that it can reach, or starts empty, and reports a loss. Run it on any member.
+ *
+ * @example Effect.andThen(confirmWithOperator, Handover.acceptLoss) */
+export const acceptLoss: Effect.Effect<void, never, ClusterManager> = Effect.flatMap(
+  RunningManager.get,
+  ({ actor }) => actor.membership.leases?.acceptLoss ?? Effect.void
+)
 
 /** Provides the `Handover` service, which transfers the master role on request.
  *

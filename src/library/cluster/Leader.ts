@@ -1,7 +1,7 @@
 /** Runs work on one elected member of the cluster.
  *
- * Choose an election strategy with `layer` (gossip), `layerVoters` (a majority of fixed voters) or `layerNode` (the
- * master node). */
+ * Choose who is elected with `layer` (by gossip), `layerNode` (the master) or `layerVoters` (by fixed voters). With each,
+ * the elected member leads only while a majority leases it their votes, so two never lead at once. */
 import * as Cause from "effect/Cause"
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
@@ -22,6 +22,7 @@ import type { Roles } from "./election/RolesService.ts"
 import type { Campaign } from "./leader/Elections.ts"
 import * as GossipElections from "./leader/GossipElections.ts"
 import type { Term } from "./leader/Leadership.ts"
+import * as Leased from "./leader/Leased.ts"
 import * as NodeElections from "./leader/NodeElections.ts"
 import * as Shared from "./leader/Shared.ts"
 import * as VoterElections from "./leader/VoterElections.ts"
@@ -29,6 +30,7 @@ import * as VoterElections from "./leader/VoterElections.ts"
 export type { Campaign } from "./leader/Elections.ts"
 export type { Leadership, Term, Vacancy } from "./leader/Leadership.ts"
 export { NameInUse, NoMajority, OtherVoters, TooManyElections } from "./leader/Leadership.ts"
+export type { Preference } from "./leader/Leased.ts"
 
 /** Elects one of the members that campaign under a name. Most programs need only `run`. */
 export class Leader extends Context.Service<Leader, {
@@ -60,8 +62,7 @@ export const observe = (name: string): Effect.Effect<Campaign, never, Leader | S
 export interface ActiveTerm extends Term {
   /** Interrupts the calling fiber if the term has ended. Run it before each step that has side effects. A term can
    * expire while the process is paused, and the work may resume before the election notices. The check reads the local
-   * clock and does not wait for the network. With `layerNode` there is no lease, so the check takes effect only after
-   * this node has learned of the new master. */
+   * clock and does not wait for the network. */
   readonly ensureLeading: Effect.Effect<void>
 }
 
@@ -75,8 +76,8 @@ export interface ActiveTerm extends Term {
  * another member takes over, except with `layerNode` on a function node or on a master that leads other work.
  * See `layerNodeWith` for the second case.
  *
- * The guarantees during crashes, partitions and pauses depend on the layer. Send the term's `fence` (a fencing token)
- * with every write, so that the store can reject writes from a former leader. */
+ * A paused process can outlive its term. Send the term's `fence` (a fencing token) with every write, so that the store
+ * can reject writes from a former leader. */
 export const run = <E, R>(
   name: string,
   work: Effect.Effect<unknown, E, R> | ((term: ActiveTerm) => Effect.Effect<unknown, E, R>)
@@ -97,7 +98,7 @@ const lead = <E, R>(
       if (onFailure !== undefined) yield* onFailure({ name, ranMs: monotonicMillis(clock) - startedAt })
       if (onFailure === undefined || !isRetried) yield* stepDown
     }))
-    const { changes, current } = yield* campaign(name)
+    const { changes, current, occupy = Effect.void } = yield* campaign(name)
     let running: RunningTerm | undefined
     const stop = Effect.suspend(() => {
       const ending = running
@@ -111,7 +112,7 @@ const lead = <E, R>(
       const { term } = yield* current
       if (term === undefined) return
       startedAt = monotonicMillis(clock)
-      running = yield* startTerm({ name, term, work, current, failed })
+      running = yield* startTerm({ name, term, work, current, occupy, failed })
     })
     return yield* Effect.raceFirst(
       Deferred.await(failed),
@@ -125,14 +126,16 @@ interface RunningTerm {
   readonly stop: Effect.Effect<void>
 }
 
-const startTerm = Effect.fnUntraced(function*<E, R>({ current, failed, name, term: { fence }, work }: {
+const startTerm = Effect.fnUntraced(function*<E, R>({ current, failed, name, occupy, term: { fence }, work }: {
   readonly name: string
   readonly term: Term
   readonly work: Effect.Effect<unknown, E, R> | ((term: ActiveTerm) => Effect.Effect<unknown, E, R>)
   readonly current: Campaign["current"]
+  readonly occupy: Effect.Effect<void, never, Scope.Scope>
   readonly failed: Deferred.Deferred<never, E>
 }): Effect.fn.Return<RunningTerm, never, Exclude<R, Scope.Scope>> {
   const scope = yield* Scope.make()
+  yield* Scope.provide(occupy, scope)
   let isActive = true
   const isCurrent = Effect.map(current, ({ term }) => isActive &&= term?.fence === fence)
   const ensureLeading = Effect.flatMap(isCurrent, (leads) => leads ? Effect.void : Effect.interrupt)
@@ -183,17 +186,26 @@ export interface Options {
    * members. The wait is doubled in clusters of more than 32 members, and tripled in clusters of more than 1,024.
    * Default: 1 second. */
   readonly settle?: Duration.Input | undefined
+  /** With `availability`, the leader needs no lease, so each side of a partition has one. Use it for work that may run
+   * twice, and set it on every member. Default: `consistency`. */
+  readonly prefer?: Leased.Preference | undefined
 }
 
-/** Elects a leader by gossip, without requiring a majority.
+/** Elects a leader by gossip. Its voters are itself and up to four of the oldest members that respond.
  *
  * A member cannot lead until it has contacted the cluster. Failover waits for gossip to declare the old leader
- * dead, which takes about 7 seconds with the `lan` profile. During a partition, each side has its own leader. */
+ * dead, which takes about 7 seconds with the `lan` profile. During a partition, at most one side has a leader. */
 export const layer = (options: Options = {}): Layer.Layer<Leader, never, Membership> =>
   Layer.effect(
     Leader,
     Effect.zipWith(
-      Shared.part("gossip", GossipElections.make({ settle: options.settle ?? "1 second" })),
+      Effect.suspend(() => {
+        const isLeased = Leased.isLeased(options.prefer)
+        return Shared.part(
+          `gossip ${isLeased}`,
+          GossipElections.make({ settle: options.settle ?? "1 second", isLeased })
+        )
+      }),
       Membership,
       ({ campaign, observe }, membership) =>
         Leader.of({ campaign, observe, reserve: (name) => GossipElections.reserve(membership, name) })
@@ -261,20 +273,17 @@ export const layerVoters = ({ lease = "5 seconds", voters }: VoterOptions): Laye
     })
   )
 
-/** Makes the master the leader of every election, for programs that run `Roles.layer` or embed a node. Failover takes less than a second.
+/** Makes the master the leader of every election, for programs that run `Roles.layer` or embed a node. Failover
+ * after a crash takes about three seconds.
  *
  * Call `run` on every node that can become master. The master wins the election even if it has not called `run`, and in
- * that case no node does the work. During a partition, each side has its own master.
+ * that case no node does the work. During a partition, each side has its own master, but at most one of them leads.
  *
- * On `Roles.layer`, a master whose work fails hands over its role unless it leads other work, and fencing tokens start
- * from the wall clock. A function node keeps its role, and derives the tokens from the epoch in its data directory. */
-export const layerNode: Layer.Layer<Leader, never, Roles> = Layer.effect(
-  Leader,
-  Effect.map(NodeElections.make, ({ campaign, observe, stepDown }) => Leader.of({ campaign, observe, stepDown }))
-)
+ * On `Roles.layer`, a master whose work fails hands over its role unless it leads other work. A function node keeps it. */
+export const layerNode: Layer.Layer<Leader, never, Roles> = Layer.suspend(() => layerNodeWith({}))
 
 /** Options for `layerNodeWith`. */
-export interface NodeOptions {
+export interface NodeOptions extends Pick<Options, "prefer"> {
   /** Hands over the master role once a job has failed three times in a row, even if that ends the terms of other jobs.
    * Each member gets one turn, and the role then stays where it is. Set it on every member. It has no effect on a
    * function node. Default: false. */
@@ -284,14 +293,12 @@ export interface NodeOptions {
 /** Like `layerNode`, with options.
  *
  * @example Layer.provide(Leader.layerNodeWith({ moveFailingWork: true }), Roles.layer) */
-export const layerNodeWith = ({ moveFailingWork = false }: NodeOptions): Layer.Layer<Leader, never, Roles> =>
-  moveFailingWork
-    ? Layer.effect(
-      Leader,
-      Effect.zipWith(
-        NodeElections.make,
-        NodeElections.moveFailingWork,
-        ({ campaign, observe, stepDown }, onFailure) => Leader.of({ campaign, observe, stepDown, onFailure })
-      )
-    )
-    : layerNode
+export const layerNodeWith = ({ moveFailingWork = false, prefer }: NodeOptions): Layer.Layer<Leader, never, Roles> =>
+  Layer.effect(
+    Leader,
+    Effect.gen(function*() {
+      const { campaign, observe, stepDown } = yield* NodeElections.make(Leased.isLeased(prefer))
+      const onFailure = moveFailingWork ? { onFailure: yield* NodeElections.moveFailingWork } : {}
+      return Leader.of({ campaign, observe, stepDown, ...onFailure })
+    })
+  )

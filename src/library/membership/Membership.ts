@@ -31,6 +31,8 @@ import type * as Changes from "./Changes.ts"
 import * as Config from "./Config.ts"
 import * as Discovery from "./Discovery.ts"
 import * as ExitChecks from "./ExitChecks.ts"
+import * as Lease from "./lease/Lease.ts"
+import type { Link } from "./lease/Mail.ts"
 import { MessageSender } from "./MessageSender.ts"
 import type * as Metrics from "./Metrics.ts"
 import * as Shell from "./Shell.ts"
@@ -155,6 +157,9 @@ export interface Service {
   /** Whether a peer that has refused a connection still answers pings. It takes less than a probe's timeout.
    * @internal */
   readonly answers?: (peer: Run) => Effect.Effect<boolean>
+  /** The leases that let only one side of a partition act.
+   * @internal */
+  readonly leases?: Lease.Service
   /** Whether `minorityTimeout` is set.
    * @internal */
   readonly waitsAsMinority?: boolean
@@ -222,7 +227,8 @@ const make = Effect.fnUntraced(function*(
   const scope = yield* Effect.scope
   const command = (command: Swim.Command) => post({ _tag: "Command", command })
   // The core enforces `leaveTimeout` itself. This timeout is only a safety net.
-  const goodbye = command({ _tag: "Leave" }).pipe(
+  const goodbye: Effect.Effect<void> = Effect.suspend(() => leases.retire).pipe(
+    Effect.andThen(command({ _tag: "Leave" })),
     Effect.andThen(Deferred.await(signals.left)),
     (leaving) => Effect.suspend(() => Effect.timeoutOption(leaving, maxLeaveMs(Swim.params(swim)))),
     Effect.andThen(stop)
@@ -246,11 +252,20 @@ const make = Effect.fnUntraced(function*(
     })
   const self = () => copy({ ...Swim.self(swim), meta: announced }) // `SetMeta` may still be queued
   const { broadcast, send } = new MessageSender(shell)
-  return Membership.of({
-    label: config.label,
+  const link: Link = {
     self: Effect.sync(self),
     members: Effect.sync(() => [self(), ...Swim.members(swim).slice(1).map(copy)]),
     changes: changes.stream,
+    ready: Deferred.await(signals.ready),
+    messages: (definition) => shell.messages.read(definition),
+    broadcast,
+    send
+  }
+  const leases = yield* Lease.make(link)
+  return Membership.of({
+    ...link,
+    leases,
+    label: config.label,
     join: Effect.fnUntraced(function*(seeds: ReadonlyArray<string>) {
       const addresses = yield* Effect.fromResult(Discovery.parseSeeds(seeds))
       if (left) return yield* new HasLeft({ name: config.name })
@@ -276,15 +291,11 @@ const make = Effect.fnUntraced(function*(
     answers: yield* ExitChecks.make(shell),
     waitsAsMinority: swim.minorityTimeout > 0,
     item: (key) => Effect.sync(() => Option.fromUndefinedOr(Swim.item(swim, key)?.slice())),
-    ready: Deferred.await(signals.ready),
     conflict: Effect.mapError(
       Deferred.await(signals.conflict),
       (other) => new NameConflict({ name: other.id, address: Transport.formatAddress(other.address) })
     ),
-    broadcast,
-    send,
     merge: merge(shell),
-    messages: (definition) => shell.messages.read(definition),
     saved: Effect.map(
       Clock.currentTimeMillis,
       (savedAt) => Saved.encode({ savedAt, states: Swim.saved(swim) })
@@ -296,6 +307,14 @@ const make = Effect.fnUntraced(function*(
     statistics: Effect.sync(shell.statistics)
   })
 })
+
+/** Only a stand-in for this service has no leases.
+ * @internal */
+export const leases: Effect.Effect<Lease.Service, never, Membership> = Membership.use(({ leases }) =>
+  leases === undefined
+    ? Effect.die(new Error("a lease needs the Membership of Membership.layer"))
+    : Effect.succeed(leases)
+)
 
 const maxLeaveMs = ({ leaveTimeout }: Params): number => (maxTimeouts + 1) * leaveTimeout + 1000
 

@@ -50,6 +50,7 @@ export class Departure {
   /** Stops accepting writes, and waits until another member has everything that this member holds. */
   private readonly passOn: Effect.Effect<void> = Effect.gen({ self: this }, function*() {
     const { holder } = this
+    yield* this.master.confirmed
     const wasMaster = this.master.hasRole
     const leftAsMaster = holder.state.retired === "master"
     holder.dispatch({ _tag: "Retired" })
@@ -139,7 +140,7 @@ export class Departure {
       let progress = { at: holder.now(), count: -1 }
       let reportedAt = holder.now()
       for (let delay = pollInterval.min;; delay = Math.min(pollInterval.max, 2 * delay)) {
-        const reply = yield* Inquiry.ask(holder, member, held)
+        const reply = yield* Inquiry.ask(holder, member, { offers: held })
         const now = holder.now()
         if (reply._tag === "Answer" && !reply.isLeaving) {
           if (Version.contains(reply.version ?? undefined, held)) return true

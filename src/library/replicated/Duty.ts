@@ -16,7 +16,7 @@ export interface View {
   readonly lapses: number
   /** Whether this member is a replica, or the target of a handover. */
   readonly followsMaster: boolean
-  /** Whether this member holds a spare copy: for `minMembers` or `spreadBy`, or because it is likely to hold the state once
+  /** Whether this member holds a spare copy: for `spreadBy`, or because it is likely to hold the state once
    * a deploy has stopped the older release. */
   readonly isStandby: boolean
   /** The other replicas, in the order in which this member reads from them. */
@@ -76,6 +76,8 @@ export type Event =
   | { readonly _tag: "Tick"; readonly isFresh: boolean; readonly isLoading: boolean }
   | { readonly _tag: "Recovered"; readonly from: Recovering }
   | { readonly _tag: "BetterCopyOffered" }
+  /** Another master may have written since. */
+  | { readonly _tag: "LeaseLost" }
   | { readonly _tag: "Sealed"; readonly isSealed: boolean }
   | { readonly _tag: "Inherited"; readonly reign: Reign.Reign | undefined }
   | { readonly _tag: "Recruited"; readonly by: Run }
@@ -160,6 +162,7 @@ const apply = (self: State, event: Event, now: number): State => {
     case "Recovered":
       return duty === event.from ? serve(self, event.from.reign, now) : self
     case "BetterCopyOffered":
+    case "LeaseLost":
       return duty._tag === "Serving" ? recoverAgain(self, duty) : self
     case "Sealed":
       return duty._tag === "Serving" ? { ...self, duty: { ...duty, isSealed: event.isSealed } } : self

@@ -3,7 +3,7 @@ import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import type { NoMaster, NotMaster } from "../cluster/ClusterError.ts"
+import type { InDoubt, NoMaster, NotMaster } from "../cluster/ClusterError.ts"
 import type { Outcome } from "../cluster/StateRpc.ts"
 import * as Entries from "./Entries.ts"
 import type { Forwarder } from "./Forwarder.ts"
@@ -16,6 +16,8 @@ export interface WriteOptions {
   /** How long the entry lives. It is measured without the wall clock. */
   readonly ttl?: Duration.Input | undefined
 }
+
+type ModifyError = InDoubt | InvalidEntry | NotMaster
 
 const check = (outcome: Outcome): Result.Result<void, InvalidEntry> =>
   outcome._tag === "Rejected" ? Result.fail(new InvalidEntry({ detail: outcome.detail })) : Result.void
@@ -47,12 +49,12 @@ export class MapWrites<A> {
   modify<B>(
     key: string,
     f: (value: Option.Option<A>) => readonly [B, Option.Option<A>]
-  ): Effect.Effect<B, InvalidEntry | NotMaster> {
+  ): Effect.Effect<B, ModifyError> {
     const { codec, part: { holder, master, writer } } = this
     const stored = JSON.stringify(key)
     const current = () => Entries.textAt(writer.get(stored), holder.now())
-    const attempt = (text: string | null, { keep, value }: Opened<A>): Effect.Effect<B, InvalidEntry | NotMaster> =>
-      master.whenOpen((): Effect.Effect<B, InvalidEntry | NotMaster> => {
+    const attempt = (text: string | null, { keep, value }: Opened<A>): Effect.Effect<B, ModifyError> =>
+      master.whenOpen((): Effect.Effect<B, ModifyError> => {
         const latest = current()
         if (latest !== text) return Effect.flatMap(codec.open(key, latest), (opened) => attempt(latest, opened))
         const [result, next] = f(value)

@@ -21,21 +21,17 @@ const isStandby = (topology: Topology.Topology, self: Run): boolean => {
 
 /** The options that call for copies on workers. */
 export interface Placement {
-  readonly minMembers: number | undefined
   readonly spreadBy: string | undefined
 }
 
-/** The workers that hold a copy. Fewer than `minMembers` members are left without one, and the copies cover as many values
- * of the tag `spreadBy` as the master and replicas could. */
-const extraHolders = (
-  topology: Topology.Topology,
-  { minMembers = 1, spreadBy }: Placement
-): ReadonlyArray<Topology.Node> => {
+/** The workers that hold a copy, so that the copies cover as many values of the tag `spreadBy` as the master and replicas
+ * could. */
+const extraHolders = (topology: Topology.Topology, { spreadBy }: Placement): ReadonlyArray<Topology.Node> => {
+  if (spreadBy === undefined) return []
   const { workers } = topology.assignment
-  const extra = minMembers > 1 ? workers.slice(0, 1 - minMembers) : []
-  if (spreadBy === undefined) return extra
+  const extra: Array<Topology.Node> = []
   const keepers = Topology.keepers(topology)
-  const covered = new Set([...keepers, ...extra].flatMap(({ meta }) => meta?.tags[spreadBy] ?? []))
+  const covered = new Set(keepers.flatMap(({ meta }) => meta?.tags[spreadBy] ?? []))
   for (const worker of workers) {
     if (covered.size >= keepers.length) break
     const value = worker.meta?.tags[spreadBy]
@@ -50,6 +46,8 @@ const extraHolders = (
  * timeout, because gossip can replace a master sooner than that. */
 export const maxDelay = ({ topology: { active } }: ClusterState): number =>
   Timing.baseTimeout(0, active.length) - Timing.beatInterval(active.length)
+
+export const replicas = ({ topology }: ClusterState): ReadonlyArray<Run> => topology.assignment.replicas
 
 export const lapses = ({ election, topology }: ClusterState, now: number): number =>
   BeatSender.countLapses(election, topology, now)

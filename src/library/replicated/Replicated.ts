@@ -9,8 +9,9 @@ import type * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import type * as Stream from "effect/Stream"
 import { ClusterActor } from "../cluster/ClusterActor.ts"
-import type { NoMaster, NotMaster } from "../cluster/ClusterError.ts"
+import type { InDoubt, NoMaster, NotMaster } from "../cluster/ClusterError.ts"
 import type { ClusterManager } from "../cluster/ClusterManager.ts"
+import * as Leased from "../cluster/leader/Leased.ts"
 import * as RunningManager from "../cluster/RunningManager.ts"
 import { defaults, type Loss, type Settings } from "./Holder.ts"
 import type { InvalidEntry } from "./MapCodec.ts"
@@ -21,12 +22,13 @@ import type { NoCopy } from "./Reader.ts"
 import * as Values from "./SharedValue.ts"
 
 /** A value that the master owns. `get`, `update` and `modify` wait during a handover and while a new master looks for
- * the newest copy. They fail with `NotMaster` on any other member. Treat the value as immutable. */
+ * the newest copy. They return once the master's voters have the value, and fail with `NotMaster` on any other member,
+ * and on a master without the lease. Treat the value as immutable. */
 export interface State<A> {
   readonly get: Effect.Effect<A, NotMaster>
-  readonly update: (f: (value: A) => A) => Effect.Effect<void, NotMaster>
+  readonly update: (f: (value: A) => A) => Effect.Effect<void, InDoubt | NotMaster>
   /** Atomically replaces the value and returns a result. */
-  readonly modify: <B>(f: (value: A) => readonly [result: B, value: A]) => Effect.Effect<B, NotMaster>
+  readonly modify: <B>(f: (value: A) => readonly [result: B, value: A]) => Effect.Effect<B, InDoubt | NotMaster>
   /** This member's own copy. On a replica, it may be stale. It is `None` on a worker, and until a replica has received
    * its first copy. */
   readonly copy: Effect.Effect<Option.Option<A>>
@@ -58,7 +60,7 @@ export interface ReplicatedMap<A> {
   readonly modify: <B>(
     key: string,
     f: (value: Option.Option<A>) => readonly [result: B, value: Option.Option<A>]
-  ) => Effect.Effect<B, InvalidEntry | NotMaster>
+  ) => Effect.Effect<B, InDoubt | InvalidEntry | NotMaster>
   /** Every entry, if this member holds a full copy. It may be stale, and leaves out the values that this member
    * cannot decode. */
   readonly copy: Effect.Effect<Option.Option<ReadonlyMap<string, A>>>
@@ -110,15 +112,15 @@ export interface ReplicationOptions {
    * that, reads fail with `NoCopy`. At least 1 second, and `Duration.infinity` serves old data indefinitely. Default: 5
    * seconds. */
   readonly maxStaleness?: Duration.Input | undefined
-  /** How many members, including itself, a master must reach in order to accept writes or to start empty. Set it to a
-   * majority, and the smaller side of a partition rejects writes within two seconds. From 2 up, every group of that many
-   * members holds a copy, so all but `minMembers - 1` members do. This is not consensus. Default: no minimum. */
-  readonly minMembers?: number | undefined
+  /** With `availability`, the master needs no lease, and answers before it has copied a write. A crash then loses the last
+   * writes, and both sides of a partition accept them. Use it for caches, and set it on every member. Default:
+   * `consistency`. */
+  readonly prefer?: Leased.Preference | undefined
   /** The name of a member tag, such as `zone`. Workers hold further copies, until the copies cover every value of the tag,
    * or as many values as there are replicas plus one. Default: only the oldest members hold copies. */
   readonly spreadBy?: string | undefined
   /** How long a new master without a copy waits for unreachable members that may hold one, with a minimum of 4 seconds. It
-   * then starts empty, and reports a `reset` loss. Set it on every member. `minMembers` still applies. A negative
+   * then starts empty, and reports a `reset` loss. Set it on every member, with `prefer: "availability"`. A negative
    * duration or the number `NaN` is ignored, with a warning. Zero applies, also with a warning, because Effect turns
    * `Duration.seconds(NaN)` into zero. Default: no limit. */
   readonly startEmptyAfter?: Duration.Input | undefined
@@ -131,7 +133,8 @@ export interface MapOptions<A, I> extends ReplicationOptions {
   /** Encodes each value, synchronously. A key and its JSON may be up to 1 MiB, and the whole map up to 256 MiB, where
    * each UTF-16 code unit counts as one byte. */
   readonly schema: Schema.Codec<A, I>
-  /** The minimum time between batches of changes. A crash can lose the changes since the last batch. Default: 100 ms. */
+  /** With `prefer: "availability"`, the minimum time between batches of changes. A crash can lose the changes since the
+   * last batch. Default: 100 ms. */
   readonly replicateEvery?: Duration.Input | undefined
 }
 
@@ -142,8 +145,8 @@ export interface StateOptions<A, I> extends ReplicationOptions {
   readonly schema: Schema.Codec<A, I>
   /** The value that a master starts with if no reachable member has a copy. */
   readonly initial: NoInfer<A>
-  /** The minimum time between copies of the value. A crash loses the changes since the last copy. Default: 1
-   * second. */
+  /** With `prefer: "availability"`, the minimum time between copies of the value. A crash loses the changes since the
+   * last copy. Default: 1 second. */
   readonly replicateEvery?: Duration.Input | undefined
 }
 
@@ -176,11 +179,12 @@ const waitLimitOf = (startEmptyAfter: Duration.Input | undefined): Effect.Effect
 }
 
 const settingsOf = Effect.fnUntraced(function*(
-  { maxStaleness = defaults.maxStaleness, minMembers, onLoss, spreadBy, startEmptyAfter }: ReplicationOptions,
+  { maxStaleness = defaults.maxStaleness, onLoss, prefer, spreadBy, startEmptyAfter }: ReplicationOptions,
   interval: Duration.Input
 ): Effect.fn.Return<Settings> {
-  if (minMembers !== undefined && !(Number.isInteger(minMembers) && minMembers >= 1)) {
-    return yield* Effect.die(new Error(`minMembers must be a whole number of at least 1, but is ${minMembers}`))
+  const isLeased = Leased.isLeased(prefer)
+  if (isLeased && startEmptyAfter !== undefined) {
+    return yield* Effect.die(new Error(`startEmptyAfter gives up updates, so it needs prefer: "availability"`))
   }
   if (!(Duration.toMillis(maxStaleness) >= minStaleness)) {
     return yield* Effect.die(new Error("maxStaleness must be at least 1 second; for an exact answer, use `update`"))
@@ -188,7 +192,7 @@ const settingsOf = Effect.fnUntraced(function*(
   return {
     interval: Duration.toMillis(interval),
     maxStaleness: Duration.toMillis(maxStaleness),
-    minMembers,
+    isLeased,
     spreadBy,
     startEmptyAfter: yield* waitLimitOf(startEmptyAfter),
     onLoss: onLoss &&
@@ -203,8 +207,8 @@ const settingsOf = Effect.fnUntraced(function*(
 /** Provides a `State` as the service `key`. A successor becomes master only after it has decoded the final value, so a
  * handover loses no update. If it rejects the value or dies first, the old master keeps its role and its state.
  *
- * A member can provide up to 15 states and maps. During a partition, each side has its own master, and only one side's
- * updates survive. The value is copied whole, so use `layerMap` for more than about 100 KiB. Declare the service as a
+ * A member can provide up to 15 states and maps. During a partition, at most one side accepts updates.
+ * The value is copied whole, so use `layerMap` for more than about 100 KiB. Declare the service as a
  * `SharedState` to read it on every member.
  *
  * @example
@@ -225,8 +229,8 @@ export const layerState = <Id, A, I>(
     )
   )
 
-/** Provides a `SharedMap` as the service `key`. The map starts empty, and a handover loses no update. After a partition,
- * the two sides merge by key. A value that a member cannot decode fails only the reads of its key.
+/** Provides a `SharedMap` as the service `key`. The map starts empty, and a handover loses no update. During a partition,
+ * at most one side accepts writes. A value that a member cannot decode fails only the reads of its key.
  *
  * @example
  * class Prices extends Context.Service<Prices, Handover.SharedMap<number>>()("Prices") {}

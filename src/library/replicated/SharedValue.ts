@@ -6,7 +6,7 @@ import * as Schedule from "effect/Schedule"
 import type * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Background from "../actor/Background.ts"
-import type { NotMaster } from "../cluster/ClusterError.ts"
+import { InDoubt, type NotMaster } from "../cluster/ClusterError.ts"
 import * as Version from "../cluster/state/Version.ts"
 import { Codec } from "./Codec.ts"
 import type { Entry } from "./Entries.ts"
@@ -128,14 +128,14 @@ export const make = Effect.fnUntraced(
     const value = new Value(part, new Codec(schema), initial)
     yield* holder.provide(settings, value)
     yield* Background.fork(`schema check of ${name}`, value.stepAside)
-    const onMaster = <B>(f: (value: A) => B): Effect.Effect<B, NotMaster> =>
-      master.whenOpen((): Effect.Effect<B, string | NotMaster> => {
+    const onMaster = <B>(f: (value: A) => B): Effect.Effect<B, InDoubt | NotMaster> =>
+      master.whenOpen((): Effect.Effect<B, string | InDoubt | NotMaster> => {
         // Once the layer has been built again, an update through this service would never be stored.
         if (holder.draft !== value) return Effect.fail(master.notMaster())
         const known = value.peek()
         return known === undefined ? Effect.andThen(value.decode(), onMaster(f)) : Effect.succeed(f(known.value))
-      }).pipe(Effect.mapError(() => master.notMaster()))
-    const modify = <B>(f: (value: A) => readonly [B, A]): Effect.Effect<B, NotMaster> =>
+      }).pipe(Effect.mapError((error) => error instanceof InDoubt ? error : master.notMaster()))
+    const modify = <B>(f: (value: A) => readonly [B, A]): Effect.Effect<B, InDoubt | NotMaster> =>
       onMaster((current) => {
         const [result, next] = f(current)
         value.pending = { value: next }
@@ -161,7 +161,7 @@ export const make = Effect.fnUntraced(
       Effect.option
     )
     return {
-      get: onMaster((current) => current),
+      get: Effect.mapError(onMaster((current) => current), () => master.notMaster()),
       modify,
       update: (f: (value: A) => A) => modify((current) => [undefined, f(current)]),
       copy: Effect.flatMap(

@@ -87,7 +87,9 @@ export class Writer {
     ) {
       writer = `${actor.self.bootId}.${++this.writers}`
     }
-    if ("reign" in duty) this.epoch = duty.reign.epoch
+    // A master without the lease may have a higher epoch than one that holds it later, whereas fences only increase.
+    const fence = this.holder.settings.isLeased ? this.holder.term?.fence : undefined
+    if ("reign" in duty) this.epoch = fence ?? duty.reign.epoch
     this.last = { writer, sequence }
     this.touch()
     return this.last
@@ -134,7 +136,7 @@ export class Writer {
     const { holder, pending } = this
     const { resources, table } = holder
     const last = this.last.sequence > this.published ? this.last : this.stamp()
-    const now = resources.clock.currentTimeMillisUnsafe()
+    const now = holder.lease?.term()?.foundedAt ?? resources.clock.currentTimeMillisUnsafe()
     const next = Version.merge(Version.next(table.held ?? Version.initial, { ...last, epoch: this.epoch, now }), other)
     const version = holder.isMap ? { ...next, origin: Math.min(next.origin, other.origin) } : next
     table.apply({ version, confirmedAt: table.confirmedAt, entries: [...pending.values()] })

@@ -55,7 +55,7 @@ export class InvalidOptions extends Schema.TaggedError<InvalidOptions>()("Invali
 /** The options that the layers of one store must agree on, in comparable form. */
 const settingsOf = (options: ReadOptions): Readonly<Record<string, unknown>> => ({
   reads: options.reads ?? "latest",
-  minMembers: options.minMembers,
+  prefer: options.prefer ?? "consistency",
   spreadBy: options.spreadBy,
   startEmptyAfter: Duration.toMillis(options.startEmptyAfter ?? Duration.infinity),
   maxStaleness: Duration.toMillis(options.maxStaleness ?? defaults.maxStaleness),

@@ -2,6 +2,7 @@
  * that the next term needs. PURE.
  *
  * Invariants: K2 and K4 (see `Quorum` and `Contacts`). */
+import { holds } from "../../library/swim/Majority.ts"
 import * as Layout from "./Layout.ts"
 
 /** A holder's standing with one side of a possible partition. One that refuses connections is `missing` too, because a
@@ -18,6 +19,6 @@ export interface Count {
 export const count = (layout: Layout.Layout, voteOf: (seat: Layout.Seat) => Vote): Count => {
   const present = layout.active.filter((seat) => voteOf(seat) === "present")
   const missing = layout.active.filter((seat) => voteOf(seat) === "missing")
-  const winsTie = present.length === 1 && missing.length === 1 && present[0] === Layout.tiebreakerOf(layout)
-  return { missing, hasQuorum: present.length > missing.length || winsTie }
+  const winsTie = present.length === 1 && present[0] === Layout.tiebreakerOf(layout)
+  return { missing, hasQuorum: holds({ present: present.length, missing: missing.length, winsTie }) }
 }

@@ -5,7 +5,7 @@ import { get, increment, remove, set, size, start, Stock } from "./Fixtures.ts"
 
 const confirm = (key: string) => Stock.use(({ update }) => update(key, identity))
 /** Only the first write of a test is copied. */
-const slow = { replicateEvery: "1 minute" } as const
+const slow = { prefer: "availability", replicateEvery: "1 minute" } as const
 
 describe("a map whose master crashes", () => {
   for (const [writer, next] of [["b", "b"], ["d", "b"], ["c", "d"]] as const) {
@@ -23,7 +23,7 @@ describe("a map whose master crashes", () => {
   for (const writer of ["c", "e"]) {
     it.effect(`counts the wait for a new master against a lifetime that ${writer} restores`, () =>
       Effect.gen(function*() {
-        const { on } = yield* start("abcde", { ...slow, minMembers: 3 })
+        const { on } = yield* start("abcde", slow)
         yield* on("a").run(Effect.andThen(set("copied", "1"), Effect.sleep(100)))
         yield* on(writer).run(set("k", "1", { ttl: "12 seconds" }))
         yield* Effect.all([on("a").vanish, on("b").vanish, TestClock.adjust(11_800)])
@@ -59,7 +59,7 @@ describe("a map whose master crashes", () => {
 
   it.effect("does not bring back a key that a member had only read", () =>
     Effect.gen(function*() {
-      const { cluster, losses, on } = yield* start("abcd")
+      const { cluster, losses, on } = yield* start("abcd", { prefer: "availability" })
       yield* on("a").run(Effect.andThen(set("token", "1"), Effect.sleep(300)))
       yield* cluster.partition([on("a"), on("b")], [on("c"), on("d")])
       yield* TestClock.adjust("20 seconds")
@@ -99,12 +99,6 @@ describe("the copies of a map", () => {
     const found = yield* Effect.filter(names, (name) => Effect.map(on(name).run(size), (count) => count === 1))
     return { holders: found.join(""), logs: logs.join("\n") }
   })
-
-  it.effect("leave fewer than minMembers members without one", () =>
-    Effect.gen(function*() {
-      assert.strictEqual((yield* holders("abcdef", { minMembers: 3 })).holders, "abcd")
-      assert.strictEqual((yield* holders("abcd", { minMembers: 1 })).holders, "abc")
-    }))
 
   it.effect("cover each zone", () =>
     Effect.map(holders("abcdef", { spreadBy: "zone" }), (found) => {

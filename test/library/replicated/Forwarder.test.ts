@@ -13,7 +13,7 @@ describe("a member's requests to the master", () => {
 
   it.effect("read a restored value again as soon as there is a successor", () =>
     Effect.gen(function*() {
-      const { on } = yield* start("abcde")
+      const { on } = yield* start("abcde", { prefer: "availability" })
       const read = on("e").run(Effect.timed(Stock.use(({ update }) => update("key", identity))))
       yield* Effect.all([on("d").run(set("key", "1")), on("d").run(set("key", "2")), read, on("a").kill])
       const [took, value] = yield* read

@@ -102,11 +102,14 @@ describe("Handover.layerState", () => {
     }).pipe(Effect.provide(Logger.layer([logger])))
   })
 
-  it.effect("refuses to hand over a state that is too large", () =>
+  it.effect("rejects a value that is too large, and keeps the last one", () =>
     Effect.gen(function*() {
       const member = yield* startAll(yield* TestCluster.make({ layer: layerOf() }), "ab")
-      yield* member("a").run(set("x".repeat(16 * 1024 * 1024)))
-      assert.include((yield* member("a").run(Effect.flip(transfer("b")))).message, "is larger than 15 MiB")
+      yield* member("a").run(set("small"))
+      const error = yield* member("a").run(Effect.flip(set("x".repeat(16 * 1024 * 1024))))
+      assert.include(error.message, "is larger than 15 MiB")
+      yield* member("a").run(transfer("b"))
+      assert.strictEqual(yield* member("b").run(get), "small")
     }).pipe(quiet))
 
   it.effect("loses no write if the successor dies at any point of the handover", () =>

@@ -8,13 +8,14 @@ import { TestCluster } from "../../../src/testing/index.ts"
 class Count extends Context.Service<Count, Handover.ReplicatedState<number>>()("Count") {}
 class Stock extends Context.Service<Stock, Handover.ReplicatedMap<string>>()("Stock") {}
 
-const states = (schema: Schema.Codec<string> = Schema.NonEmptyString) =>
+const states = (schema: Schema.Codec<string> = Schema.NonEmptyString, prefer?: "availability") =>
   Layer.mergeAll(
-    Handover.layerState(Count, { schema: Schema.Int, initial: 0 }),
-    Handover.layerMap(Stock, { schema }),
+    Handover.layerState(Count, { schema: Schema.Int, initial: 0, prefer }),
+    Handover.layerMap(Stock, { schema, prefer }),
     Handover.layer
   )
 const layer = Layer.provideMerge(states(), Roles.layer)
+const available = Layer.provideMerge(states(undefined, "availability"), Roles.layer)
 
 const roles = Roles.Roles.use(({ current }) => current)
 const setCount = (n: number) => Count.use(({ update }) => update(() => n))
@@ -37,7 +38,7 @@ const start = Effect.fnUntraced(function*<R, E>(
   names: string,
   layer: TestCluster.Options<R, E, TestCluster.Services>["layer"]
 ) {
-  const cluster = yield* TestCluster.make({ layer, membership: { join: ["10.0.0.1:7946"] } })
+  const cluster = yield* TestCluster.make({ layer, seeds: [names[0] ?? ""] })
   const members = yield* Effect.forEach(names, (name) => Effect.tap(cluster.start(name), TestClock.adjust(500)))
   yield* TestClock.adjust("4 seconds")
   return { cluster, on: (name: string | undefined) => members[names.indexOf(name ?? "?")] ?? assert.fail(name) }
@@ -191,7 +192,7 @@ describe("bad input", () => {
 
   it.effect("a value that cannot be encoded is reported, and the replicas keep the last good one", () =>
     Effect.gen(function*() {
-      const { on } = yield* start("ab", layer)
+      const { on } = yield* start("ab", available)
       yield* on("a").run(setCount(42))
       yield* TestClock.adjust("2 seconds")
       yield* on("a").run(setCount(42.5))
@@ -226,8 +227,45 @@ describe("losses", () => {
       for (const name of "abcd") assert.deepStrictEqual(yield* on(name).run(losses), [])
       for (const name of "abc") yield* on(name).kill
       yield* TestClock.adjust("30 seconds")
+      assert.match((yield* on("d").run(Effect.flip(count))).message, /waiting for ., ., .,.*Membership\.forget/)
+
+      for (const name of "abc") yield* on("d").run(Membership.Membership.use(({ forget }) => forget(Member.id(name))))
+      yield* TestClock.adjust("1 second")
       assert.strictEqual(yield* on("d").run(count), 0)
       assert.deepStrictEqual((yield* on("d").run(losses)).map(({ reason }) => reason), ["failover", "reset"])
+    }).pipe(quiet))
+
+  it.effect("an outdated copy goes on only once its loss is accepted", () =>
+    Effect.gen(function*() {
+      const { cluster, on } = yield* start("abc", layer)
+      yield* on("a").run(setCount(1))
+      yield* cluster.partition([on("a"), on("b")], [on("c")])
+      yield* on("a").run(setCount(2))
+      for (const name of "ab") yield* on(name).kill
+      yield* cluster.heal
+      const members = [on("c"), ...yield* cluster.startAll(["a", "b"])]
+      yield* TestClock.adjust("45 seconds")
+      const { master: name } = yield* on("c").run(roles)
+      const master = members.find((member) => member.name === name) ?? assert.fail()
+      assert.include((yield* master.run(Effect.flip(count))).message, "Handover.acceptLoss")
+
+      yield* on("c").run(Effect.andThen(Handover.acceptLoss, Effect.sleep(1000)))
+      assert.strictEqual(yield* master.run(count), 1)
+      assert.deepStrictEqual((yield* master.run(losses)).map(({ reason }) => reason), ["failover"])
+    }).pipe(quiet))
+
+  it.effect("a master that is cut off leaves its update in doubt, and reports no loss afterward", () =>
+    Effect.gen(function*() {
+      const { cluster, on } = yield* start("abc", layer)
+      yield* on("a").run(setCount(1))
+      yield* cluster.partition([on("a")], [on("b"), on("c")])
+      assert.strictEqual((yield* on("a").run(Effect.flip(setCount(2))))._tag, "InDoubt")
+      assert.strictEqual((yield* on("a").run(Effect.flip(setCount(3))))._tag, "NotMaster")
+
+      yield* on("b").run(setCount(4))
+      yield* Effect.andThen(cluster.heal, TestClock.adjust("40 seconds"))
+      assert.strictEqual(yield* on("a").run(Count.use(({ read }) => read)), 4)
+      assert.deepStrictEqual(yield* on("b").run(losses), [])
     }).pipe(quiet))
 
   it.effect("the last member logs a warning when it discards the state", () => {
@@ -244,7 +282,7 @@ describe("losses", () => {
 
   it.effect("after a partition, the majority's updates win even if the minority has a later master", () =>
     Effect.gen(function*() {
-      const { cluster, on } = yield* start("abc", layer)
+      const { cluster, on } = yield* start("abc", available)
       yield* on("a").run(setCount(1))
       yield* TestClock.adjust("1 second")
       yield* cluster.partition([on("a"), on("b")], [on("c")])

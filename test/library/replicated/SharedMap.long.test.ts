@@ -70,7 +70,7 @@ describe("a deploy", () => {
 describe("a partition", () => {
   it.effect("fails the reads of a worker that is cut off, until the holders are forgotten", () =>
     Effect.gen(function*() {
-      const { cluster, logs, losses, on } = yield* start("abcd")
+      const { cluster, logs, losses, on } = yield* start("abcd", { prefer: "availability" })
       yield* on("d").run(Effect.andThen(set("k", "1"), Effect.delay(get("k"), 300)))
       yield* cluster.partition([on("d")], [on("a"), on("b"), on("c")])
       yield* TestClock.adjust("1 minute")
@@ -98,14 +98,14 @@ describe("a partition", () => {
       ])
     }))
 
-  it.effect("stops the writes and reads of the side below minMembers, and names the cause", () =>
+  it.effect("stops the writes and reads of the smaller side, and names the cause", () =>
     Effect.gen(function*() {
-      const { cluster, on } = yield* start("abc", { minMembers: 2 })
+      const { cluster, on } = yield* start("abc")
       yield* on("a").run(Effect.andThen(set("k", "1"), Effect.sleep(300)))
       yield* cluster.partition([on("a")], [on("b"), on("c")])
-      yield* TestClock.adjust("1500 millis")
+      yield* TestClock.adjust("5 seconds")
       for (const call of [set("k", "a"), get("k")]) {
-        assert.include((yield* on("a").run(failure(call))).message, "needs 2 members")
+        assert.include((yield* on("a").run(failure(call))).message, "is waiting for b, c")
       }
       yield* on("c").run(set("k", "c"))
       yield* cluster.heal
@@ -113,16 +113,15 @@ describe("a partition", () => {
       assert.strictEqual(yield* on("a").run(get("k")), "c")
     }))
 
-  it.effect("lets a member whose seeds are down start alone only with minMembers: 1", () =>
+  it.effect("does not start on a member whose seeds are down", () =>
     Effect.gen(function*() {
       const waiting = yield* start("b")
       assert.include((yield* waiting.on("b").run(Effect.flip(get("k")))).message, "none of its seeds has responded")
-      assert.isUndefined(yield* (yield* start("b", { minMembers: 1 })).on("b").run(get("k")))
     }))
 
   it.effect("keeps every key of a map that a merge takes past its size limit", () =>
     Effect.gen(function*() {
-      const { cluster, logs, on } = yield* start("ab")
+      const { cluster, logs, on } = yield* start("ab", { prefer: "availability" })
       yield* on("a").run(Effect.andThen(set("small", "1"), Effect.sleep(300)))
       yield* cluster.partition([on("a")], [on("b")])
       yield* TestClock.adjust("15 seconds")

@@ -15,14 +15,14 @@ describe("a shared map", () => {
     "warns about a startEmptyAfter that may be a mistake: %j",
     ({ startEmptyAfter, warning }) =>
       Effect.gen(function*() {
-        const { logs } = yield* start("a", { startEmptyAfter })
+        const { logs } = yield* start("a", { prefer: "availability", startEmptyAfter })
         assert.strictEqual(/startEmptyAfter is zero|ignored startEmptyAfter/.exec(logs.join("\n"))?.[0], warning)
       })
   )
 
   it.effect("shows every member its own writes, and lets it confirm another's", () =>
     Effect.gen(function*() {
-      const { on } = yield* start("abcd", { replicateEvery: "1 minute" })
+      const { on } = yield* start("abcd", { prefer: "availability", replicateEvery: "1 minute" })
       for (const name of "abd") {
         const seen = yield* on(name).run(Effect.all([set("k", name), get("k"), remove("k"), get("k")]))
         assert.deepStrictEqual([seen[1], seen[3]], [name, undefined])
@@ -105,7 +105,7 @@ describe("a shared map", () => {
 
   it.effect("keeps the writes made while its master was frozen, and names the key that conflicted", () =>
     Effect.gen(function*() {
-      const { logs, losses, on } = yield* start("ab", { replicateEvery: "1 second" })
+      const { logs, losses, on } = yield* start("ab", { prefer: "availability", replicateEvery: "1 second" })
       yield* on("a").run(Effect.all([set("s", "1"), Effect.sleep(100), set("secret", "earlier")]))
       yield* on("a").pause
       yield* TestClock.adjust("10 seconds")
@@ -137,7 +137,10 @@ describe("a shared map", () => {
   it.effect("rejects options that cannot work", () =>
     Effect.gen(function*() {
       for (
-        const [options, cause] of [[{ minMembers: 1.5 }, "whole number"], [{ maxStaleness: 10 }, "1 second"]] as const
+        const [options, cause] of [[{ prefer: "available" as never }, `or "availability"`], [
+          { maxStaleness: 10 },
+          "1 second"
+        ]] as const
       ) {
         assert.include(String(yield* Effect.catchDefect(start("a", options), Effect.succeed)), cause)
       }

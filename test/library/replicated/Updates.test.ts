@@ -165,7 +165,7 @@ describe("the updates of a shared map", () => {
 
   it.effect("do not count a wait for the master against a lifetime", () =>
     Effect.gen(function*() {
-      const { on } = yield* start("ab", { replicateEvery: "1 minute" })
+      const { on } = yield* start("ab", { prefer: "availability", replicateEvery: "1 minute" })
       for (const action of [SharedMap.keep, SharedMap.set("2")]) {
         yield* on("a").run(set("k", "1", { ttl: 10_000 }))
         yield* on("a").pause
@@ -220,10 +220,10 @@ describe("the updates of a shared map", () => {
 
   it.effect("leave out a call that was interrupted while its batch waited for the master", () =>
     Effect.gen(function*() {
-      const { on } = yield* start("abc", { minMembers: 2 })
+      const { on } = yield* start("abc")
       yield* on("a").run(increment)
       yield* Effect.forEach("bc", (name) => on(name).pause)
-      yield* TestClock.adjust(1600)
+      yield* TestClock.adjust(2600)
       const both = Effect.all([Effect.timeoutOption(increment, 50), increment], { concurrency: 2 })
       const waiting = yield* on("a").fork(both)
       yield* TestClock.adjust(100)

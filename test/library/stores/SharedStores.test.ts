@@ -46,7 +46,7 @@ describe("SharedStores", () => {
 
   it.effect("is ready only while it has a current copy", () =>
     Effect.gen(function*() {
-      const { a, b, c, cluster } = yield* begin({ minMembers: 2 })
+      const { a, b, c, cluster } = yield* begin()
       yield* Effect.andThen(cluster.partition([a, b], [c]), TestClock.adjust("6 seconds"))
       assert.deepStrictEqual([yield* b.run(SharedStores.isReady), yield* c.run(SharedStores.isReady)], [true, false])
       yield* cluster.heal
@@ -68,7 +68,7 @@ describe("SharedStores", () => {
 
   it.effect("reads without a master if reads are local", () =>
     Effect.gen(function*() {
-      const { a, b, c, cluster } = yield* begin({ reads: "local", minMembers: 2 })
+      const { a, b, c, cluster } = yield* begin({ reads: "local" })
       yield* a.run(use(({ set }) => set("key", "value")))
       yield* TestClock.adjust("1 second")
       yield* cluster.partition([a, b], [c])
@@ -168,10 +168,10 @@ describe("SharedStores", () => {
       assert.deepStrictEqual([before, yield* b.run(admitted(10))], [6, 4])
     }))
 
-  for (const [minMembers, expected] of [[undefined, 6], [2, 0]] as const) {
-    it.effect(`admits ${expected} more on the smaller side of a partition with minMembers: ${minMembers}`, () =>
+  for (const [prefer, expected] of [["availability", 6], [undefined, 0]] as const) {
+    it.effect(`admits ${expected} more on the smaller side of a partition with prefer: ${prefer}`, () =>
       Effect.gen(function*() {
-        const { a, b, c, cluster } = yield* begin({ minMembers })
+        const { a, b, c, cluster } = yield* begin({ prefer })
         yield* a.run(admitted(4))
         yield* TestClock.adjust("1 second")
         yield* cluster.partition([a], [b, c])

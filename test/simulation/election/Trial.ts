@@ -51,6 +51,9 @@ export interface Trial {
   readonly isCalm: Effect.Effect<boolean>
 }
 
+/** This checks the elections themselves. The `lease` simulation checks the leases on top of them. */
+const prefer = "availability"
+
 export const voters: ReadonlyArray<string> = ["m1", "m2", "m3"]
 
 export const now: Effect.Effect<number> = Effect.map(Clock.currentTimeMillis, (millis) => millis / 1000)
@@ -82,20 +85,26 @@ const makeCluster = (
   const { beside, seed, strategy } = options
   const common = { seed, seeds: voters.slice(0, 2) }
   if (strategy === "nodes") {
-    return TestCluster.makeNodes({ ...common, layer: ({ name }) => Layer.provide(job(name), Leader.layerNode) })
+    return TestCluster.makeNodes({
+      ...common,
+      layer: ({ name }) => Layer.provide(job(name), Leader.layerNodeWith({ prefer }))
+    })
   }
   const secondJob = ({ Leader }: Releases.Release, name: string) =>
     Layer.provide(
       Leader.layerRun("second job", () =>
         Effect.andThen(failures.get(name)?.await ?? Effect.never, Effect.fail("broken"))),
-      Leader.layerNodeWith({ moveFailingWork: true })
+      Leader.layerNodeWith({ moveFailingWork: true, prefer })
     )
   const work = (release: Releases.Release, name: string) => {
     const { Leader, Roles } = release
     const leaders = {
-      gossip: Leader.layer(),
+      gossip: Leader.layer({ prefer }),
       voters: Layer.orDie(Leader.layerVoters({ voters })),
-      roles: Layer.provide(Layer.merge(Leader.layerNode, secondJob(release, name)), Layer.orDie(Roles.layer))
+      roles: Layer.provide(
+        Layer.merge(Leader.layerNodeWith({ prefer }), secondJob(release, name)),
+        Layer.orDie(Roles.layer)
+      )
     }
     return Layer.provide(job(name), leaders[strategy])
   }

@@ -14,10 +14,10 @@ export interface Mutant {
   readonly name: string
   readonly edits: ReadonlyArray<Edit>
   /** `real` is the lifecycle test on real processes. */
-  readonly simulation: "contract" | "maps" | "election" | "network" | "kv" | "workflow" | "lifecycle" | "real"
+  readonly simulation: "contract" | "maps" | "election" | "lease" | "network" | "kv" | "workflow" | "lifecycle" | "real"
   /** The step or the type of scenario that exposes the bug. */
   readonly only: string
-  /** For `maps` and `kv`, the number of members, if the bug needs a certain one. */
+  /** For `maps`, `lease` and `kv`, the number of members, if the bug needs a certain one. */
   readonly size?: number | undefined
   /** For `kv`, whether the history has commits and watches. */
   readonly features?: Partial<Record<"transactions" | "watches", boolean>> | undefined

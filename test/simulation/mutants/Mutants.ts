@@ -4,6 +4,7 @@ import * as Path from "node:path"
 import * as Workflow from "../../sdk/workflow/Mutants.ts"
 import * as Election from "../election/Mutants.ts"
 import * as Kv from "../kv/Mutants.ts"
+import * as Lease from "../lease/Mutants.ts"
 import * as Lifecycle from "../lifecycle/Mutants.ts"
 import * as Network from "../network/Mutants.ts"
 import * as Replicated from "../replicated/Mutants.ts"
@@ -12,6 +13,7 @@ import type { Mutant } from "./Mutant.ts"
 export const all: ReadonlyArray<Mutant> = [
   ...Replicated.all,
   ...Election.all,
+  ...Lease.all,
   ...Network.all,
   ...Kv.all,
   ...Workflow.all,

@@ -41,6 +41,7 @@ const simulate = async ({ features, only, seed, simulation, size }: Run): Promis
   }
   if (simulation === "network") return (await import("../network/Conditions.ts")).run(only as never, { seed })
   const options = { seed, size, only: [only] as Array<never> }
+  if (simulation === "lease") return [await (await import("../lease/History.ts")).run(options) ?? []].flat()
   if (simulation === "kv") return (await import("../kv/Histories.ts")).run({ ...options, ...features })
   if (simulation === "maps") return Effect.runPromise((await import("../replicated/history/Schedules.ts")).run(options))
   const Contract =

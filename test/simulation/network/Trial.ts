@@ -72,7 +72,7 @@ export const make = Effect.fnUntraced(function*(
       lines.push({ name, line })
       if (verbose === true) console.log(name, line)
     })
-    const options = { schema: Schema.Finite, onLoss, startEmptyAfter }
+    const options = { schema: Schema.Finite, prefer: "availability", onLoss, startEmptyAfter } as const
     const roles = Layer.orDie(release.Roles.layerWith({ bind: `${ip}:${rpcPort}` }))
     const map = isBare === true
       ? Layer.mock(Prices, {})

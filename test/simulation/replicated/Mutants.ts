@@ -147,13 +147,6 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
     "? isLater(theirs, ours) :",
     "? isLater(ours, theirs) :"
   ),
-  "no-lease": mutant(
-    "partition",
-    "minority",
-    "replicated/Master",
-    "const leaseTime = 1500",
-    "const leaseTime = 15_000"
-  ),
   "empty-beside-keepers": mutant(
     "partition",
     "absent",
@@ -211,7 +204,6 @@ const ofMaps: Readonly<Record<string, Bug<Schedules.Name, History.Property>>> = 
       { file: "src/library/replicated/Writer.ts", original: "if (isTracked)", replacement: "if (false)" }
     ]
   },
-  "group-without-copy": mutant("mass-crash", "copies", "replicated/Outlook", "minMembers > 1 ?", "false ?"),
   "zone-without-copy": mutant("mass-crash", "copies", "replicated/Outlook", "if (spreadBy === undefined)", "if (true)"),
   "read-before-merge": mutant(
     "merged-read",

@@ -37,9 +37,14 @@ export interface Setup {
 type Numbers = ReadonlyArray<number>
 
 /** The operations that a value and a map have in common. */
+/** The `lease` simulation checks the default. */
+const prefer = "availability"
+
+type Refusal = Handover.InDoubt | Handover.InvalidEntry | Handover.NotMaster
+
 export class Log extends Context.Service<Log, {
-  readonly append: (n: number) => Effect.Effect<void, Handover.NotMaster | Handover.InvalidEntry>
-  readonly onMaster: Effect.Effect<Numbers, Handover.NotMaster | Handover.InvalidEntry>
+  readonly append: (n: number) => Effect.Effect<void, Refusal>
+  readonly onMaster: Effect.Effect<Numbers, Refusal>
   readonly copy: Effect.Effect<Option.Option<Numbers>>
   readonly read: Effect.Effect<Numbers, Handover.NoCopy>
   readonly losses: Stream.Stream<Handover.Loss>
@@ -59,7 +64,9 @@ const valueLog = ({ isPicky, library }: Setup) =>
   Layer.effect(
     Log,
     Value.useSync((value) => ({ ...value, append: (n) => value.update((all) => [...all, n]), onMaster: value.get }))
-  ).pipe(Layer.provide(library.Handover.layerState(Value, { schema: isPicky ? noNumbers : anyNumbers, initial: [] })))
+  ).pipe(
+    Layer.provide(library.Handover.layerState(Value, { schema: isPicky ? noNumbers : anyNumbers, initial: [], prefer }))
+  )
 
 const mapLog = ({ isPicky }: Setup) =>
   Layer.effect(
@@ -71,7 +78,7 @@ const mapLog = ({ isPicky }: Setup) =>
       read: union(get),
       losses
     }))
-  ).pipe(Layer.provide(Handover.layerMap(Shards, { schema: isPicky ? noNumbers : anyNumbers })))
+  ).pipe(Layer.provide(Handover.layerMap(Shards, { schema: isPicky ? noNumbers : anyNumbers, prefer })))
 
 const names = Array.from("abcdefghijklmnopqrstuvwxyz")
 export const roleOf = Roles.Roles.use(({ current }) => Effect.map(current, ({ role }) => role))
@@ -133,7 +140,7 @@ export const make = Effect.fnUntraced(function*({ host, isMap, library, seed, ve
       return Layer.effectDiscard(write(name)).pipe(
         Layer.provideMerge(isMap ? mapLog(setup) : valueLog(setup)),
         Layer.provideMerge(Layer.effectDiscard(Effect.sleep(setup.delay))),
-        Layer.provideMerge(Layer.merge(setup.library.Handover.layer, Leader.layerNode)),
+        Layer.provideMerge(Layer.merge(setup.library.Handover.layer, Leader.layerNodeWith({ prefer }))),
         Layer.provideMerge(setup.library.Roles.layerWith({ eligible: setup.eligible }))
       )
     }

@@ -1,12 +1,13 @@
-/** The candidate's state machine in a gossip election. During a partition, each side elects its own leader. PURE.
+/** The candidate's state machine in a gossip election. During a partition, each side elects a member, and the lease
+ * decides which of them acts. PURE.
  *
  * The member with the highest claim leads for as long as it is alive or suspect. When the leader is gone, the other
  * members claim leadership, oldest first. A claim succeeds if no higher claim appears within the `settle` period. If a
  * leader's process is paused, another member may take over in the meantime, so the paused leader steps down when it
  * resumes. */
+import * as Fence from "../../membership/lease/Fence.ts"
 import type { BootId } from "../../swim/Member.ts"
 import * as Claim from "./Claim.ts"
-import * as Fence from "./Fence.ts"
 
 export interface Observation {
   /** Monotonic time in milliseconds. */
@@ -20,6 +21,8 @@ export interface Observation {
   /** The number of active members, including this one. */
   readonly members: number
   readonly older: number
+  /** Whether this member holds the election's lease. */
+  readonly hasLease?: boolean
 }
 
 export interface Candidate {
@@ -79,11 +82,25 @@ export const step = (self: Candidate, observation: Observation): Claim.Claim | u
   self.fence = undefined
   if (self.own !== undefined) {
     const { at, claim: own } = self.own
+    if (observation.hasLease === true) return defend(self, self.own, observation)
     if (!Claim.isHigher(claim, own)) return stand(self, Claim.isHigher(own, claim), now >= at + settle)
     self.own = undefined
     self.listens = now + settle // Make at most one claim per settle period.
   }
   return follow(self, observation, settle)
+}
+
+/** A higher claim than the lease holder's comes from a side without a majority, and must not displace it. */
+const defend = (
+  self: Candidate,
+  own: NonNullable<Candidate["own"]>,
+  { claim, wall }: Observation
+): Claim.Claim | undefined => {
+  const fence = Fence.next({ known: claim?.fence ?? 0, bootId: self.bootId, wall })
+  const isOutbid = Claim.isHigher(claim, own.claim) && Fence.isValid(fence)
+  self.own = isOutbid ? { ...own, claim: { ...own.claim, fence } } : own
+  self.fence = self.own.claim.fence
+  return isOutbid ? self.own.claim : undefined
 }
 
 /** Handles the case where this member has the highest claim. */

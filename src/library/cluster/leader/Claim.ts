@@ -2,8 +2,8 @@
  *
  * Gossip compares two values byte by byte and keeps the higher one, so the encoding must preserve the order of
  * claims. */
+import * as Fence from "../../membership/lease/Fence.ts"
 import type { BootId } from "../../swim/Member.ts"
-import * as Fence from "./Fence.ts"
 
 export interface Claim {
   readonly fence: number

@@ -13,6 +13,9 @@ export interface Campaign {
   readonly current: Effect.Effect<Leadership.Leadership>
   /** Emits the current state, then each change. A slow consumer receives only the latest state. */
   readonly changes: Stream.Stream<Leadership.Leadership>
+  /** Keeps the next leader waiting until the scope closes, or the lease expires.
+   * @internal */
+  readonly occupy?: Effect.Effect<void, never, Scope.Scope> | undefined
 }
 
 export interface Election<M> {
@@ -45,6 +48,7 @@ export const make = Effect.fnUntraced(function*<M>(options: {
   readonly refresh: (election: Election<M>) => Effect.Effect<void>
   /** Called after the election's last campaign has ended and its work has stopped. */
   readonly resign: (election: Election<M>) => Effect.Effect<void>
+  readonly occupy?: (election: Election<M>) => Campaign["occupy"]
 }): Effect.fn.Return<Elections<M>> {
   const level = yield* LibraryLog.Level
   let isIsolated = false
@@ -82,6 +86,7 @@ export const make = Effect.fnUntraced(function*<M>(options: {
     Effect.map(Effect.acquireRelease(join(name, isObserver), leave), (election) => {
       const current = Effect.sync(() => election.state)
       return {
+        occupy: options.occupy?.(election),
         current: Effect.suspend(() =>
           election.state.term === undefined
             ? current

@@ -5,18 +5,22 @@
 import * as Clock from "effect/Clock"
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Option from "effect/Option"
-import type * as Scope from "effect/Scope"
+import * as Queue from "effect/Queue"
+import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../../actor/Background.ts"
 import { monotonicMillis } from "../../actor/MonotonicClock.ts"
-import { Membership, type NameConflict, type TooLarge } from "../../membership/Membership.ts"
+import type * as Lease from "../../membership/lease/Lease.ts"
+import { leases as Leases, Membership, type NameConflict, type TooLarge } from "../../membership/Membership.ts"
 import { maxKeyBytes } from "../../swim/Message.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 import * as Candidate from "./Candidate.ts"
 import * as Claim from "./Claim.ts"
 import * as Elections from "./Elections.ts"
 import * as Leadership from "./Leadership.ts"
+import * as Leased from "./Leased.ts"
 import { Roster } from "./Roster.ts"
 
 const pollInterval = "250 millis"
@@ -37,6 +41,7 @@ type Election = Elections.Election<Candidate.Candidate>
 
 export const make = Effect.fnUntraced(function*(options: {
   readonly settle: Duration.Input
+  readonly isLeased: boolean
 }): Effect.fn.Return<Elections.Elections<Candidate.Candidate>, never, Membership | Scope.Scope> {
   const membership = yield* Membership
   const clock = yield* Clock.Clock
@@ -47,10 +52,22 @@ export const make = Effect.fnUntraced(function*(options: {
   let excluded: Leadership.Leadership | undefined = Leadership.none
   const times = () => ({ now: monotonicMillis(clock), wall: clock.currentTimeMillisUnsafe() })
 
+  const leases = new Map<Election, { readonly lease: Lease.Handle; readonly scope: Scope.Closeable }>()
+  const news = yield* Queue.sliding<void>(1)
+  const openLease = Effect.fnUntraced(function*(election: Election) {
+    if (!options.isLeased || election.isObserver) return
+    const scope = yield* Scope.make()
+    const { open } = yield* Effect.provideService(Leases, Membership, membership)
+    const onChange = (): void => void Queue.offerUnsafe(news, undefined)
+    leases.set(election, { scope, lease: yield* Scope.provide(open(keyOf(election.name), { onChange }), scope) })
+  })
+
   const step = Effect.fnUntraced(function*(election: Election): Effect.fn.Return<void> {
     const { machine, name } = election
+    const lease = leases.get(election)?.lease
     const self = yield* membership.self
     if (excluded !== undefined || self.status === "left") {
+      lease?.want(false)
       return yield* elections.publish(election, excluded ?? Leadership.none)
     }
     const claim = Option.getOrUndefined(Option.map(yield* membership.item(keyOf(name)), Claim.fromBytes))
@@ -62,25 +79,34 @@ export const make = Effect.fnUntraced(function*(options: {
       claim,
       isHeld: holder !== undefined,
       members: roster.size,
-      older: roster.older(self)
+      older: roster.older(self),
+      hasLease: lease?.term() !== undefined
     })
     if (made !== undefined) yield* Effect.ignore(membership.setItem(keyOf(name), Claim.toBytes(made)))
-    yield* elections.publish(election, {
-      leader: holder,
+    lease?.want(machine.fence !== undefined, machine.fence)
+    const elected = {
+      leader: machine.fence !== undefined ? self.id : holder,
       term: machine.fence === undefined ? undefined : { fence: machine.fence },
       vacancy: machine.refused ? new Leadership.TooManyElections({ election: name }) : undefined
-    })
+    }
+    yield* elections.publish(election, lease === undefined ? elected : Leased.restrict(lease, name, elected))
   })
   const all = Effect.suspend(() => Effect.forEach([...elections.all.values()], step, { discard: true }))
   const elections: Elections.Elections<Candidate.Candidate> = yield* Elections.make<Candidate.Candidate>({
     open: () => Candidate.make({ bootId, settle, ...times() }),
-    begin: step,
+    begin: (election) => Effect.andThen(openLease(election), step(election)),
+    occupy: (election) => leases.get(election)?.lease.occupy,
     refresh: step,
-    resign: ({ isObserver, machine, name }) => {
+    resign: Effect.fnUntraced(function*(election) {
+      const { isObserver, machine, name } = election
       if (!isObserver) membership.follow?.(keyOf(name), undefined)
+      const scope = leases.get(election)?.scope
+      leases.delete(election)
+      if (scope !== undefined) yield* Scope.close(scope, Exit.void)
+
       const last = Candidate.resignation(machine)
-      return last === undefined ? Effect.void : Effect.ignore(membership.setItem(keyOf(name), Claim.toBytes(last)))
-    }
+      if (last !== undefined) yield* Effect.ignore(membership.setItem(keyOf(name), Claim.toBytes(last)))
+    })
   })
 
   const exclude = (state: Leadership.Leadership) =>
@@ -104,7 +130,7 @@ export const make = Effect.fnUntraced(function*(options: {
     })
   )
   const taken = Effect.catch(membership.conflict, (conflict) => exclude(nameInUse(conflict)))
-  yield* Effect.raceAllFirst([follow, begin, taken]).pipe(
+  yield* Effect.raceAllFirst([follow, begin, taken, Effect.forever(Effect.andThen(Queue.take(news), all))]).pipe(
     Effect.ensuring(Effect.suspend(() => exclude(excluded ?? Leadership.none))),
     (run) => Background.fork("gossip elections", run)
   )

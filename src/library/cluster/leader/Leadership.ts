@@ -29,12 +29,17 @@ export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
   /** The voters that did not respond. `reason` is `silent` if the voter is a live member, and `absent` otherwise. */
   missing: Schema.Array(Schema.Struct({ voter: MemberIdSchema, reason: Schema.Literals(["absent", "silent"]) })),
   /** Set if this member is still waiting for its first contact with the cluster. */
-  isJoining: Schema.optionalKey(Schema.Boolean)
+  isJoining: Schema.optionalKey(Schema.Boolean),
+  /** Set unless the voters are a fixed list. More voters than `needed` may then have to respond. */
+  followsMembership: Schema.optionalKey(Schema.Boolean)
 }) {
   override get message(): string {
     if (this.isJoining === true) {
       return `cannot elect a leader for "${this.election}": this member has not reached any other member yet; `
         + "start one of its seeds, or check its `join` addresses, label and key"
+    }
+    if (this.followsMembership === true) {
+      return `cannot elect a leader for "${this.election}": it ${describeWait(this.missing.map(({ voter }) => voter))}`
     }
     const all = this.answered.length + this.missing.length
     const missing = this.missing.map(({ reason, voter }) => `"${voter}" (${causes[reason]})`).join(", ")
@@ -42,6 +47,11 @@ export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
       + `responded; missing: ${missing}. Restart a missing voter with the same name`
   }
 }
+
+/** Completes a sentence about a lease that follows the membership. */
+export const describeWait = (missing: ReadonlyArray<string>): string =>
+  `is waiting for ${missing.join(", ") || "its voters"}, which may be running behind a network failure; ` +
+  "reconnect or restart them, or call `Membership.forget` for those that are gone for good"
 
 const causes = { absent: "stopped or unreachable", silent: "not configured as a voter, or overloaded" } as const
 

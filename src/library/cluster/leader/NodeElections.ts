@@ -1,4 +1,4 @@
-/** Makes the master the leader of every election, and treats each reign as one term. */
+/** Makes the master the leader of every election, while it holds the lease. Without one, each reign is one term. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Result from "effect/Result"
@@ -6,6 +6,7 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../../actor/Background.ts"
 import { monotonicMillis } from "../../actor/MonotonicClock.ts"
+import * as Fence from "../../membership/lease/Fence.ts"
 import type { BootId } from "../../swim/Member.ts"
 import { type ClusterActor, itemKey as nodeItemKey } from "../ClusterActor.ts"
 import * as Reign from "../election/Reign.ts"
@@ -13,8 +14,9 @@ import { type ClusterRoles, Roles } from "../election/RolesService.ts"
 import * as ManagerInternals from "../ManagerInternals.ts"
 import * as Elections from "./Elections.ts"
 import * as FailingWork from "./FailingWork.ts"
-import * as Fence from "./Fence.ts"
 import type { Leadership } from "./Leadership.ts"
+import * as Leased from "./Leased.ts"
+import * as MasterLease from "./MasterLease.ts"
 
 const stateOf = ({ reign, role, self }: ClusterRoles, { isObserver }: Elections.Election<void>): Leadership => {
   const leads = !isObserver && reign !== undefined && role === "master" && Reign.isHeldBy(reign, self)
@@ -100,12 +102,17 @@ export const moveFailingWork: Effect.Effect<(failure: Failure) => Effect.Effect<
 /** The campaigns on each member, which may build this strategy more than once. */
 const campaigns = new WeakMap<ClusterActor["Service"], number>()
 
-export const make: Effect.Effect<
+export const make = Effect.fnUntraced(function*(
+  isLeased: boolean
+): Effect.fn.Return<
   Elections.Elections<void> & { readonly stepDown: Effect.Effect<void> },
   never,
   Roles | Scope.Scope
-> = Effect.gen(function*() {
+> {
   const roles = yield* Roles
+  // A test double has no members to ask.
+  const manager = isLeased ? yield* ManagerInternals.find(roles) : undefined
+  const lease = manager && (yield* MasterLease.get(manager.actor))
   const internals = yield* findLibraryManager(roles)
   const actor = internals?.actor
   /** The epoch of this member's latest term. */
@@ -115,6 +122,7 @@ export const make: Effect.Effect<
   const update = (election: Elections.Election<void>, now: ClusterRoles): Effect.Effect<void> =>
     Clock.clockWith((clock) => {
       const state = stateOf(now, election)
+      if (lease !== undefined) return elections.publish(election, Leased.restrict(lease, election.name, state))
       if (state.term === undefined || now.reign === undefined) return elections.publish(election, state)
       const seconds = Math.floor(clock.currentTimeMillisUnsafe() / 1000)
       if (actor !== undefined && now.reign.epoch !== issued && countsFromOne(now.reign.epoch, seconds)) {
@@ -134,12 +142,17 @@ export const make: Effect.Effect<
     open: () => undefined,
     begin: (election) =>
       Effect.flatMap(Effect.andThen(count(election, 1), roles.current), (now) => update(election, now)),
-    refresh: () => Effect.void,
+    refresh: (election) =>
+      lease === undefined ? Effect.void : Effect.flatMap(roles.current, (now) => update(election, now)),
+    occupy: () => lease?.occupy,
     resign: (election) => count(election, -1)
   })
   const follow = (now: ClusterRoles) =>
     Effect.forEach([...elections.all.values()], (election) => update(election, now), { discard: true })
   yield* Background.fork("node elections", Stream.runForEach(roles.changes, follow))
+  if (lease !== undefined) {
+    yield* Background.fork("node terms", Stream.runForEach(lease.changes, () => Effect.flatMap(roles.current, follow)))
+  }
   // A handover ends every term on this member, so work that is still running keeps the role here.
   const stepDown = Effect.suspend(() =>
     internals !== undefined && campaigns.get(internals.actor) === 0 ? Effect.asVoid(handOver(internals)) : Effect.void

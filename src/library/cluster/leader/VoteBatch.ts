@@ -5,19 +5,14 @@
  * PURE. Each row describes one election, and every number is a signed varint. A cell is stored as its difference from
  * the same cell in the previous row. The rows in a batch are similar, so each takes only about 12 bytes. Decoding never
  * throws and takes linear time. */
+import type * as Voter from "../../membership/lease/Voter.ts"
 import { id } from "../../swim/Member.ts"
-import * as TextHash from "../../swim/TextHash.ts"
-import type * as Voter from "./Voter.ts"
 
 export interface Batch<A> {
   /** Hash of the sender's voter list and lease. */
   readonly settings: number
   readonly entries: ReadonlyArray<A>
 }
-
-/** Hashes an election's key to a 48-bit ID. If two IDs collided, the elections would share a lease. One of them would
- * then have to wait for a leader, but neither could ever have two leaders. */
-export const electionId = (key: string): number => TextHash.hash(key) * 2 ** 16 + (TextHash.hash(key, 1) >>> 16)
 
 const wishes = ["look", "hold", "release"] as const
 

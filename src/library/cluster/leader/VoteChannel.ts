@@ -9,10 +9,10 @@ import * as Schema from "effect/Schema"
 import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Broadcast from "../../membership/Broadcast.ts"
+import * as Voter from "../../membership/lease/Voter.ts"
 import { Membership } from "../../membership/Membership.ts"
 import { type MemberId, MemberIdSchema } from "../../swim/Member.ts"
 import * as VoteBatch from "./VoteBatch.ts"
-import * as Voter from "./Voter.ts"
 
 const common = {
   election: Schema.String,
@@ -118,7 +118,7 @@ export const make = Effect.fnUntraced(function*(
     ask: (requests) => Effect.forEach(senders, (sender) => sender(requests), concurrently),
     run: Effect.raceAllFirst([
       read(Ask, ({ election, ...ask }, from) => {
-        const answer = vote({ ...ask, election: VoteBatch.electionId(election) }, from, ask.settings)
+        const answer = vote({ ...ask, election: Voter.electionId(election) }, from, ask.settings)
         if (answer === undefined) return Effect.void
         return fork(Effect.ignore(send(from, Answer, { ...answer, election, settings, batches: bootId })))
       }),

@@ -14,17 +14,16 @@ import { monotonicMillis } from "../../actor/MonotonicClock.ts"
 import * as Alarm from "../../membership/Alarm.ts"
 import * as Broadcast from "../../membership/Broadcast.ts"
 import type { Change } from "../../membership/Changes.ts"
+import * as Ballot from "../../membership/lease/Ballot.ts"
+import * as Voter from "../../membership/lease/Voter.ts"
 import { Membership } from "../../membership/Membership.ts"
 import type { Member, MemberId } from "../../swim/Member.ts"
 import * as TextHash from "../../swim/TextHash.ts"
-import * as Ballot from "./Ballot.ts"
 import * as Elections from "./Elections.ts"
 import { keyOf, nameInUse } from "./GossipElections.ts"
 import * as Leadership from "./Leadership.ts"
 import { Roster } from "./Roster.ts"
-import * as VoteBatch from "./VoteBatch.ts"
 import * as VoteChannel from "./VoteChannel.ts"
-import * as Voter from "./Voter.ts"
 
 export interface Options {
   readonly voters: ReadonlyArray<MemberId>
@@ -71,7 +70,7 @@ export const make = Effect.fnUntraced(function*(
     onAsk: (ask, from) => own && judge(own, ask, { from, now: now() }),
     onAnswer: (answer, from, hasSameSettings) => {
       const ballot = ballots.get(answer.candidate)
-      if (ballot === undefined) return
+      if (ballot?.voters.includes(from) !== true) return
       if (hasSameSettings) Ballot.recordVote(ballot, from, answer)
       else Ballot.recordMismatch(ballot, from)
       wake()
@@ -171,7 +170,7 @@ export const make = Effect.fnUntraced(function*(
 const requestOf = (
   { machine: { candidate, fence, time }, name }: Election,
   wish: Voter.LeaseAction
-): Voter.LeaseRequest => ({ election: VoteBatch.electionId(keyOf(name)), candidate, wish, at: time, fence })
+): Voter.LeaseRequest => ({ election: Voter.electionId(keyOf(name)), candidate, wish, at: time, fence })
 
 const endOf = (change: Change): MemberId | undefined =>
   change._tag === "Left" || change._tag === "Failed" || change._tag === "Replaced" ? change.member.id : undefined

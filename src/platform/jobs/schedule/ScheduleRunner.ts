@@ -18,6 +18,8 @@ import * as Problems from "../../../library/actor/Problems.ts"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as MasterFailures from "../../../library/cluster/election/MasterFailures.ts"
 import * as Reign from "../../../library/cluster/election/Reign.ts"
+import * as MasterLease from "../../../library/cluster/leader/MasterLease.ts"
+import * as ManagerInternals from "../../../library/cluster/ManagerInternals.ts"
 import * as Trust from "../../../library/cluster/Trust.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
@@ -215,16 +217,42 @@ const lead = Effect.fnUntraced(function*(reign: Reign.Reign) {
   }
 }, Effect.scoped)
 
-/** Runs the schedules whenever this node is the master and can trust its catalog. */
+const leaseKey = "schedules/lease"
+
+/** Emits whether this node holds the master's lease, and reports whom it is waiting for. */
+const watchLease = Effect.gen(function*() {
+  const internals = yield* ClusterManager.use(ManagerInternals.find)
+  // A test double has no members to ask.
+  if (internals === undefined) return Stream.succeed(true)
+
+  const { changes, term, wait } = yield* MasterLease.get(internals.actor)
+  yield* Effect.addFinalizer(() => Problems.resolve(leaseKey))
+  return Stream.mapEffect(changes, () => {
+    const missing = wait()?.missing.map(({ id }) => id).join(", ")
+    const report = missing === undefined ? Problems.resolve(leaseKey) : Problems.report(leaseKey, {
+      check: "schedules",
+      message: `schedules are waiting for ${
+        missing || "a majority"
+      }, which may be running them behind a network failure`,
+      remedy: "Start or reconnect those nodes, or run `shoal forget NAME` for those that are gone for good."
+    })
+    return Effect.map(report, () => term() !== undefined)
+  })
+})
+
+/** Runs the schedules whenever this node is the master, can trust its catalog, and holds the lease. A node that has
+ * restarted and concluded that it is the only one left has nobody to ask for that. */
 export const run: Effect.Effect<void, never, Services> = Effect.gen(function*() {
   const { views } = yield* ClusterManager
   const { changes } = yield* Trust.Trust
-  yield* Stream.zipLatest(views, changes).pipe(
-    Stream.map(([{ reign, role }, standing]) =>
-      role === "master" && TrustGate.runsSchedules(standing) ? reign : undefined
+  yield* Stream.zipLatestAll(views, changes, yield* watchLease).pipe(
+    Stream.map(([{ reign, role }, standing, hasLease]) =>
+      role === "master" && TrustGate.runsSchedules(standing) && (hasLease || standing === "isolated")
+        ? reign :
+        undefined
     ),
     Stream.changesWith((a, b) => a === undefined || b === undefined ? a === b : Reign.equals(a, b)),
     Stream.switchMap((reign) => reign === undefined ? Stream.empty : Stream.fromEffect(lead(reign))),
     Stream.runDrain
   )
-})
+}).pipe(Effect.scoped)

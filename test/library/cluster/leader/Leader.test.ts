@@ -15,8 +15,8 @@ import * as TestCluster from "../../../../src/testing/TestCluster.ts"
 import { ControlWorld } from "../ControlWorld.ts"
 import { alone, LeaderWorld } from "./LeaderWorld.ts"
 
-const three = (seed = 1): LeaderWorld => {
-  const cluster = new LeaderWorld(seed, { leader: () => Leader.layer() })
+const three = (seed = 1, prefer?: Leader.Preference): LeaderWorld => {
+  const cluster = new LeaderWorld(seed, { leader: () => Leader.layer({ prefer }) })
   for (const name of ["a", "b", "c"]) {
     cluster.start(name)
     cluster.runFor(1)
@@ -42,17 +42,29 @@ describe("Leader by gossip", () => {
     }
   })
 
-  it("keeps the leader with the highest fence after a partition, even that of the smaller side", () => {
+  it("keeps the larger side's leader and its term through a partition", () => {
     const cluster = three()
     cluster.partition(["a", "b"], ["c"])
     cluster.runFor(20)
     cluster.net.heal()
     cluster.runFor(45)
-    const healedAt = cluster.world.now
-    cluster.runFor(5)
 
-    const latest = cluster.steps.filter(({ at }) => at > healedAt).map(({ fence, name }) => `${name} ${fence}`)
-    assert.deepStrictEqual([...new Set(latest)], [`c ${Math.max(...fences(cluster))}`])
+    assert.deepStrictEqual(cluster.leaders(), ["a"])
+    assert.lengthOf(fences(cluster), 1)
+    assert.match(cluster.logs.join("\n"), /c no leader can be elected .*waiting for a, b.*Membership\.forget/)
+  })
+
+  it("waits for the lost leader of two members, until it restarts", () => {
+    const cluster = three()
+    cluster.close("c")
+    cluster.runFor(3)
+    cluster.kill("a")
+    cluster.runFor(30)
+    assert.deepStrictEqual(cluster.leaders(), ["a"])
+
+    cluster.start("a")
+    cluster.runFor(5)
+    assert.deepStrictEqual(cluster.leaders(), ["a", "b"])
   })
 
   it("moves the work within two seconds when the leader closes its layers", () => {
@@ -104,8 +116,8 @@ describe("Leader by gossip", () => {
     }
   })
 
-  it("elects a leader per partition with distinct fences, then converges", () => {
-    const cluster = three()
+  it("elects a leader per partition if it prefers availability, then converges", () => {
+    const cluster = three(1, "availability")
     cluster.partition(["a"], ["b", "c"])
     cluster.runFor(30)
     assert.deepStrictEqual(new Set(cluster.leaders(cluster.world.now / 1000 - 5)), new Set(["a", "b"]))
@@ -152,7 +164,7 @@ describe("Leader by gossip", () => {
 })
 
 describe("Leader.layerNode", () => {
-  it("follows the master and fails over within a second", () => {
+  it("follows the master within a second if it prefers availability", () => {
     const sim = new ControlWorld(1)
     const running: Array<readonly [number, string, number]> = []
     for (const id of ["n1", "n2", "n3", "n4", "n5"]) {
@@ -165,7 +177,7 @@ describe("Leader.layerNode", () => {
           Effect.sync(() => sim.node(id).up && running.push([sim.world.now, id, fence])),
           Effect.sleep("50 millis")
         ))).pipe(
-          Effect.provide(Layer.provide(Leader.layerNode, Roles.layerActor)),
+          Effect.provide(Layer.provide(Leader.layerNodeWith({ prefer: "availability" }), Roles.layerActor)),
           Effect.provideService(ClusterActor, services.actor)
         )
       sim.world.fork(work)

@@ -4,7 +4,11 @@ import { TestClock } from "effect/testing"
 import { Leader, Roles } from "../../../../src/index.ts"
 import { TestCluster } from "../../../../src/testing/index.ts"
 
-const strategies = { layer: Leader.layer(), layerNode: Layer.provide(Leader.layerNode, Roles.layer) }
+const prefer = "availability"
+const strategies = {
+  layer: Leader.layer({ prefer }),
+  layerNode: Layer.provide(Leader.layerNodeWith({ prefer }), Roles.layer)
+}
 
 describe.each(["layer", "layerNode"] as const)("minorityTimeout with Leader.%s", (strategy) => {
   const start = Effect.gen(function*() {

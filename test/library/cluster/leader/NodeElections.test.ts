@@ -10,7 +10,7 @@ const quiet = Effect.provide(Logger.layer([]))
 
 /** Runs `work` on the master of three members that share one seed, and records each term. */
 const begin = Effect.fnUntraced(
-  function*(work: (name: string) => Effect.Effect<unknown, string | Handover.NotMaster, Count>) {
+  function*(work: (name: string) => Effect.Effect<unknown, string | Handover.InDoubt | Handover.NotMaster, Count>) {
     const terms: Array<{ readonly name: string; readonly fence: number }> = []
     const cluster = yield* TestCluster.make({
       seeds: ["a"],

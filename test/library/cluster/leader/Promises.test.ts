@@ -31,6 +31,15 @@ const ways: Readonly<Record<string, Way>> = {
     killed: 8,
     vanished: 8,
     left: 1.5,
+    both: false,
+    healed: 7
+  },
+  "layer that prefers availability": {
+    make: (work) =>
+      TestCluster.make({ layer: ({ name }) => Layer.provide(work(name), Leader.layer({ prefer: "availability" })) }),
+    killed: 8,
+    vanished: 8,
+    left: 1.5,
     both: true,
     healed: 7
   },
@@ -45,16 +54,20 @@ const ways: Readonly<Record<string, Way>> = {
   },
   layerNode: {
     make: (work) => TestCluster.makeNodes({ layer: ({ name }) => Layer.provide(work(name), Leader.layerNode) }),
-    killed: 0.2,
-    vanished: 1,
+    killed: 3.5,
+    vanished: 3.5,
     left: 0.2,
-    both: true,
+    both: false,
     healed: 1
   },
-  "layerNode on Roles.layer": {
+  "layerNode on Roles.layer, if it prefers availability": {
     make: (work) =>
       TestCluster.make({
-        layer: ({ name }) => work(name).pipe(Layer.provide(Leader.layerNode), Layer.provide(Layer.orDie(Roles.layer)))
+        layer: ({ name }) =>
+          work(name).pipe(
+            Layer.provide(Leader.layerNodeWith({ prefer: "availability" })),
+            Layer.provide(Layer.orDie(Roles.layer))
+          )
       }),
     killed: 0.2,
     vanished: 1,

@@ -61,7 +61,7 @@ export const steps = {
   /** Like `busy-crash`, but the writer is frozen meanwhile, or the successor stops at once. */
   "mixed-crash": Effect.fnUntraced(function*(shop, master) {
     const rest = others(shop, master)
-    if (rest.length <= Math.max(2, shop.minMembers ?? 0)) return true
+    if (rest.length <= 2) return true
     const writer = rest.at(-1) ?? ""
     const isFrozen = shop.below(3) > 0
     shop.history.crash = "unreachable"
@@ -82,7 +82,7 @@ export const steps = {
     const workers = yield* workersOf(shop)
     const remover = others(shop, master, ...workers).at(-1) ?? ""
     const [reader] = others(shop, master, remover)
-    if (reader === undefined || all(shop).length === shop.minMembers) return true
+    if (reader === undefined) return true
     const key = yield* shop.member(reader).run(Calls.useSync(({ removable }) => removable()))
     yield* split(shop, [master, reader])
     const splitAt = yield* Clock.currentTimeMillis
@@ -103,12 +103,10 @@ export const steps = {
   }),
   /** Only the smallest group that is promised a copy survives. */
   "mass-crash": Effect.fnUntraced(function*(shop) {
-    const { minMembers, spreadBy } = shop
+    const { spreadBy } = shop
     const workers = yield* workersOf(shop)
     const zone = all(shop).filter((name) => Shop.zoneOf(name) === "west")
-    const survivors = minMembers !== undefined
-      ? [...others(shop, ...workers), ...workers].slice(-minMembers)
-      : spreadBy !== undefined && zone.length > 0
+    const survivors = spreadBy !== undefined && zone.length > 0
       ? zone
       : others(shop, ...workers).slice(-1)
     const victims = others(shop, ...survivors)
@@ -120,7 +118,7 @@ export const steps = {
   "lossy-stop": Effect.fnUntraced(function*(shop, master) {
     const { cluster: { net }, history } = shop
     const rest = others(shop, master)
-    if (rest.length < (shop.minMembers ?? 1)) return true
+    if (rest.length === 0) return true
     const began = yield* Clock.currentTimeMillis
     const failures: Array<string> = []
     const keepUpdating = (name: string) =>
@@ -148,7 +146,7 @@ export const steps = {
   /** A master that was replaced during a freeze is left alone with its
    * successor for longer than a worker keeps a spare copy, and then the successor crashes. */
   "successor-crash": Effect.fnUntraced(function*(shop, master) {
-    if (all(shop).length < 3 || shop.minMembers !== undefined) return true
+    if (all(shop).length < 3) return true
     yield* freeze(shop, master)
     yield* pass(shop, 2000)
     yield* thaw(shop, master)

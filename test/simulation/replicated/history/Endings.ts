@@ -56,7 +56,7 @@ export const steps = {
   rebuild: Effect.fnUntraced(function*(shop) {
     const name = pick(shop, all(shop))
     const n = ++shop.load.last
-    const layer = shop.setupOf(name).library.Handover.layerMap(Scratch, { schema: Schema.Int })
+    const layer = shop.setupOf(name).library.Handover.layerMap(Scratch, { schema: Schema.Int, prefer: "availability" })
     yield* shop.member(name).run(Effect.provide(Scratch.use(({ set }) => set("key", n)), layer))
     yield* pass(shop, shop.below(2000))
     const found = yield* shop.member(name).run(Effect.exit(Effect.provide(Scratch.use(({ get }) => get("key")), layer)))

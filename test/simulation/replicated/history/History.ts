@@ -18,7 +18,7 @@ import type { Handover } from "../../../../src/index.ts"
  * - `survives`: a crash loses no acknowledged write of a member that survives. If the new master could not reach that
  *   member, a conflict may name the key instead.
  * - `latest`: with one master, a read from the master has every acknowledged write.
- * - `copies`: any `minMembers` members, and the members outside a zone with `spreadBy`, keep serving the map. So does a
+ * - `copies`: the members outside a zone with `spreadBy` keep serving the map. So does a
  *   former master that was the only member beside its successor.
  * - `certain`: a graceful stop leaves no update in doubt.
  * - `lease`: with one master, a lease has one holder at a time, and attempts to take it do not extend it.
@@ -29,7 +29,6 @@ import type { Handover } from "../../../../src/index.ts"
  * - `expiry`: an entry is readable until its lifetime ends, and not after.
  * - `stream`: following `entries` reproduces the map, and a listing has no earlier removals.
  * - `conflict`: the later write wins, and the loss names its key.
- * - `minority`: with `minMembers`, the smaller side rejects writes.
  * - `ready`: a new release holds a copy once it is ready.
  * - `quiet`: graceful steps report no loss.
  * - `converges`: one master remains, and every member reads the same. */
@@ -59,7 +58,6 @@ export type Property =
   | "expiry"
   | "stream"
   | "conflict"
-  | "minority"
   | "ready"
   | "quiet"
   | "converges"

@@ -12,7 +12,7 @@ const reject = (shop: Shop.Shop, side: ReadonlyArray<string>): void => {
 export const steps = {
   /** A firewall rejects all of a member's packets. Without an option, that cannot be told from the others' exit. */
   firewall: Effect.fnUntraced(function*(shop) {
-    if (shop.minorityTimeout === undefined && shop.minMembers === undefined) return true
+    if (shop.minorityTimeout === undefined) return true
     const side = [pick(shop, yield* workersOf(shop)) || pick(shop, all(shop))]
     reject(shop, side)
     yield* split(shop, side)

@@ -132,7 +132,7 @@ export const steps = {
     if ((yield* shop.member(master).run(get(key)))?.n !== 4) shop.history.violate("order", `${key} went back`)
     return true
   }),
-  /** A master is replaced during a pause. With `minMembers`, its successor then cannot do without it. */
+  /** A master is replaced during a pause. */
   "former-master": Effect.fnUntraced(function*(shop, master) {
     if (all(shop).length < 3) return true
     yield* freeze(shop, master)
@@ -146,13 +146,10 @@ export const steps = {
       if ((yield* rolesOf(shop, name)).replicas.some((id) => id === master)) continue
       shop.history.violate("counts", `${name} does not list ${master} as a replica`)
     }
-    const stopped = others(shop, master, successor).slice((shop.minMembers ?? Infinity) - 2)
-    yield* together(stopped, shop.stop)
     yield* pass(shop, 2000)
     if (!(yield* shop.member(successor).run(Effect.isSuccess(set("resumed", { n: 1 }))))) {
       shop.history.violate("counts", `${all(shop).join("")} reject writes`)
     }
-    for (const name of stopped) yield* shop.start(name, { seeds: [successor] })
     return false
   }),
   /** A minority, which may have most of the witnesses, is cut off for less than `minorityTimeout`. Or every member is. */

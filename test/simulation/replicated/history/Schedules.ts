@@ -42,7 +42,7 @@ const roll = Effect.fnUntraced(function*(shop: Shop.Shop, change: Partial<Shop.S
 })
 
 const startGreen = Effect.fnUntraced(function*(shop: Shop.Shop, isRelease: boolean) {
-  const [blue, green] = [all(shop), shop.unused(Math.max(2, shop.minMembers ?? 0))]
+  const [blue, green] = [all(shop), shop.unused(2)]
   const { release, seeds, ...setup } = shop.setupOf(blue[0] ?? "")
   for (const name of green) {
     yield* shop.start(name, {
@@ -122,7 +122,7 @@ export const steps = {
     return false
   }),
   partition: Effect.fnUntraced(function*(shop) {
-    const { history, minMembers = 1 } = shop
+    const { history } = shop
     const first = pick(shop, all(shop))
     const side = [first, ...others(shop, first).slice(1).filter(() => shop.below(3) === 0)]
     const sides = [side, others(shop, ...side)]
@@ -143,7 +143,6 @@ export const steps = {
         // It is also stamped above the limit of that attempt, which is ahead of the clock.
         yield* pass(shop, 1000)
       }
-      if (members.length < minMembers) history.violate("minority", `${members.join("")} accepted a write`)
       accepted.push(n)
       yield* pass(shop, 200)
     }
@@ -245,9 +244,7 @@ const play = Effect.fnUntraced(
     const seeds = names.slice(0, 1 + shop.below(2))
     const skewed = shop.below(5) === 0 ? pick(shop, names) : undefined
     done.push(
-      `${size} members with the seeds ${
-        seeds.join("")
-      }, minMembers ${shop.minMembers}, spreadBy ${shop.spreadBy}, wrong clock on ${skewed}`
+      `${size} members with the seeds ${seeds.join("")}, spreadBy ${shop.spreadBy}, wrong clock on ${skewed}`
     )
     for (const name of names) {
       yield* shop.start(name, { seeds, skew: name === skewed ? [-3_600_000, 3_600_000][shop.below(2)] ?? 0 : 0 })
@@ -286,12 +283,10 @@ export const run = (options: Options): Effect.Effect<ReadonlyArray<string>> =>
     const size = options.size ?? (isLarge ? seed % 25 === 0 ? 32 : 10 : [2, 3, 2, 4, 3, 5, 4][seed % 7] ?? 2)
     const isMixed = releases !== undefined || beside !== undefined
     const hasOptions = releases === undefined
-    // Only a cluster of five or more has enough workers to form a group or a zone without a replica.
-    const minimums = [Math.floor(size / 2) + 1, undefined, size >= 5 ? 2 : undefined, undefined]
-    const minMembers = hasOptions && size > 2 ? minimums[seed % 4] : undefined
+    // Only a cluster of five or more has enough workers to form a zone without a replica.
     const spreadBy = hasOptions && size >= 5 && seed % 4 === 1 ? "zone" : undefined
     const minorityTimeout = library === current && !isMixed && seed % 3 === 2 ? 30_000 : undefined
-    const shop = yield* Shop.make({ seed, library, beside, minorityTimeout, isMixed, minMembers, spreadBy, verbose })
+    const shop = yield* Shop.make({ seed, library, beside, minorityTimeout, isMixed, spreadBy, verbose })
     const done: Array<string> = []
     yield* Effect.catch(play(shop, size, options, done), (error) =>
       Effect.sync(() =>

@@ -175,7 +175,6 @@ export interface Options {
   readonly library: Library
   /** Set if members of two releases will meet. */
   readonly isMixed: boolean
-  readonly minMembers: number | undefined
   readonly minorityTimeout: number | undefined
   /** The release of about half of the members. */
   readonly beside: Library | undefined
@@ -184,7 +183,7 @@ export interface Options {
 }
 
 export const make = Effect.fnUntraced(
-  function*({ beside, isMixed, library, minMembers, minorityTimeout, seed, spreadBy, verbose }: Options) {
+  function*({ beside, isMixed, library, minorityTimeout, seed, spreadBy, verbose }: Options) {
     const random = Prng.make(seed + 1e6)
     const releases = Prng.make(seed)
     const below = (bound: number) => Prng.below(random, bound)
@@ -239,7 +238,7 @@ export const make = Effect.fnUntraced(
         yield* Effect.forkScoped(Effect.forever(Effect.flatMap(call, () => Effect.sleep(50 + below(900)))))
         return calls
       })
-      const options = { schema: schemas[schema], minMembers, onLoss, spreadBy }
+      const options = { schema: schemas[schema], prefer: "availability", onLoss, spreadBy } as const
       const extra = hasExtra ? Handover.layerMap(Extra, options) : Layer.succeed(Extra, undefined as never)
       return Layer.provideMerge(
         Layer.effect(Calls, work),
@@ -282,7 +281,6 @@ export const make = Effect.fnUntraced(
       running,
       member,
       setupOf,
-      minMembers,
       spreadBy,
       minorityTimeout,
       setClock: (name: string, ahead: number) =>

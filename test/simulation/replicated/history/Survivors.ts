@@ -27,7 +27,7 @@ const { Stock } = Shop
 const openStore = Effect.fnUntraced(function*(shop: Shop.Shop, name: string) {
   const opened = yield* Deferred.make<KeyValueStore>()
   yield* shop.member(name).fork(
-    Layer.build(shop.setupOf(name).library.SharedStores.layerKeyValueStore()).pipe(
+    Layer.build(shop.setupOf(name).library.SharedStores.layerKeyValueStore({ prefer: "availability" })).pipe(
       Effect.flatMap((context) => Deferred.succeed(opened, Context.get(context, KeyValueStore))),
       Effect.andThen(Effect.never),
       Effect.scoped
@@ -37,14 +37,14 @@ const openStore = Effect.fnUntraced(function*(shop: Shop.Shop, name: string) {
 })
 
 /** Whether `count` members can fail, and leave enough to elect a master at once and accept writes. */
-const canLose = (shop: Shop.Shop, count: number) => all(shop).length - count >= Math.max(2, shop.minMembers ?? 0)
+const canLose = (shop: Shop.Shop, count: number) => all(shop).length - count >= 2
 
 export const steps = {
   /** Only the master and its youngest workers survive. */
   "few-survivors": Effect.fnUntraced(function*(shop, master) {
     const survivors = (yield* workersOf(shop)).slice(-1 - shop.below(2))
     const [first] = survivors
-    if (first === undefined || shop.minMembers !== undefined) return true
+    if (first === undefined) return true
     const victims = others(shop, master, ...survivors)
     yield* together(victims, shop.below(2) === 0 ? shop.vanish : shop.kill)
     yield* pass(shop, 15_000)
@@ -143,7 +143,7 @@ export const steps = {
   /** A new master has an old tombstone. A replica has a later value, which the old master has removed and forgotten. */
   "forgotten-removal": Effect.fnUntraced(function*(shop, remover) {
     const [keeper = ""] = others(shop, remover, ...yield* workersOf(shop))
-    if (all(shop).length !== 5 || (shop.minMembers ?? shop.minorityTimeout) !== undefined) return true
+    if (all(shop).length !== 5 || shop.minorityTimeout !== undefined) return true
     const key = `brief ${++shop.load.last}`
     const rest = others(shop, remover, keeper)
     const insist = <E>(write: Effect.Effect<void, E, Shop.Stock>, name = remover) =>

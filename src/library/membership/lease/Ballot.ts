@@ -1,4 +1,4 @@
-/** The candidate's state machine in a voter election. PURE.
+/** The state machine of a candidate for a lease, whether its voters are a fixed list or follow the membership. PURE.
  *
  * A member leads while it holds leases from a majority of voters. The member measures each lease from the moment it
  * sent the request. It steps down before the lease expires, which allows for 5% clock drift and gives its work time to
@@ -14,6 +14,8 @@ interface Vote {
   readonly heard: number
   /** When the lease from this voter expires. */
   readonly until: number
+  /** When the request that it granted was sent. */
+  readonly grantedAt: number
   /** The highest fencing token known to the voter. */
   readonly fence: number
   /** When the voter can next grant a lease. */
@@ -23,13 +25,17 @@ interface Vote {
 
 export interface Ballot {
   readonly candidate: number
-  readonly voters: ReadonlyArray<MemberId>
+  voters: ReadonlyArray<MemberId>
+  /** Whether some of the voters are enough. */
+  hasQuorum: (isPresent: (voter: MemberId) => boolean) => boolean
   /** The lease duration in milliseconds, as measured by the voters. */
   readonly lease: number
   readonly votes: Map<MemberId, Vote>
   /** The voters whose settings differ from this member's, with the time of each voter's last response. */
   readonly others: Map<MemberId, number>
   state: "follows" | "asks" | "leads"
+  /** When a leader's term ends, unless it is renewed. */
+  heldUntil: number
   readonly begun: number
   /** Monotonic time in milliseconds, including time spent suspended. */
   time: number
@@ -79,6 +85,8 @@ export const make = (
   options: Pick<Ballot, "candidate" | "voters" | "lease"> & Pick<Observation, "now" | "wall">
 ): Ballot => ({
   ...options,
+  hasQuorum: (isPresent) => options.voters.filter(isPresent).length >= majority(options.voters.length),
+  heldUntil: -Infinity,
   votes: new Map(),
   others: new Map(),
   state: "follows",
@@ -98,7 +106,7 @@ export const majority = (voters: number): number => Math.floor(voters / 2) + 1
 
 export const recordVote = (self: Ballot, voter: MemberId, answer: LeaseResponse): void => {
   const { at, fence, granted, holder, left } = answer
-  if (at > self.time || !self.voters.includes(voter)) return
+  if (at > self.time) return
   self.others.delete(voter)
   if (Fence.isValid(fence)) self.known = Math.max(self.known, fence)
   // Ignore leases granted during an earlier candidacy, because this member has already released them.
@@ -106,6 +114,7 @@ export const recordVote = (self: Ballot, voter: MemberId, answer: LeaseResponse)
   self.votes.set(voter, {
     heard: self.time,
     until: isGranted ? at + trustedFraction * self.lease : -Infinity,
+    grantedAt: isGranted ? at : -Infinity,
     fence,
     freeAt: self.time + Math.min(left, self.lease),
     holder
@@ -134,7 +143,7 @@ export const step = (self: Ballot, observation: Observation): LeaseAction | unde
   return wish
 }
 
-const advanceClock = (self: Ballot, { now, wall }: Observation): void => {
+export const advanceClock = (self: Ballot, { now, wall }: Pick<Observation, "now" | "wall">): void => {
   const ran = now - self.now
   const walled = wall - self.wall
   self.time += walled > ran + suspendThreshold ? walled : ran
@@ -144,12 +153,17 @@ const advanceClock = (self: Ballot, { now, wall }: Observation): void => {
 
 /** Returns the smallest number `n` such that `value(vote) <= n` for a majority of voters. */
 const majorityValue = (self: Ballot, value: (vote: Vote) => number): number => {
-  const values = self.voters.map((voter) => {
+  const valueOf = (voter: MemberId): number => {
     const vote = self.votes.get(voter)
     return vote === undefined ? Infinity : value(vote)
-  })
-  return values.sort((a, b) => a - b)[majority(values.length) - 1] ?? Infinity
+  }
+  const values = [...new Set(self.voters.map(valueOf))].filter((each) => each < Infinity).sort((a, b) => a - b)
+  return values.find((limit) => self.hasQuorum((voter) => valueOf(voter) <= limit)) ?? Infinity
 }
+
+/** Whether a majority has granted a request that was sent at this time or later. */
+export const isGrantedSince = (self: Ballot, at: number): boolean =>
+  -majorityValue(self, ({ grantedAt }) => -grantedAt) >= at
 
 /** Returns the time at which this member will no longer hold a majority of leases. If `fence` is given, only leases
  * with that fencing token count. */
@@ -186,7 +200,7 @@ const hold = (self: Ballot, { wall }: Observation): LeaseAction | undefined => {
   if (time < until) {
     self.state = "leads"
     self.tries = 0
-    self.due = until
+    self.due = self.heldUntil = until
   } else {
     const isTaken = majorityValue(self, ({ freeAt }) => freeAt) > time
     if (self.state === "leads" || time >= self.deadline || isTaken || self.others.size > 0) return withdraw(self)
@@ -200,7 +214,7 @@ const withdraw = (self: Ballot): LeaseAction => {
   self.state = "follows"
   self.fence = 0
   self.since = self.due = Infinity
-  for (const [voter, vote] of self.votes) self.votes.set(voter, { ...vote, until: -Infinity })
+  for (const [voter, vote] of self.votes) self.votes.set(voter, { ...vote, until: -Infinity, grantedAt: -Infinity })
   return ask(self, "release", spacing)
 }
 

@@ -4,12 +4,17 @@
  * waits for one lease period before it grants any. Invariants: L1 (two leaders never run at once), L2 (each term has a
  * higher fence). */
 import type { MemberId } from "../../swim/Member.ts"
+import * as TextHash from "../../swim/TextHash.ts"
+
+/** Hashes an election's key to a 48-bit ID. If two IDs collided, the elections would share a lease. One of them would
+ * then have to wait for a leader, but neither could ever have two leaders. */
+export const electionId = (key: string): number => TextHash.hash(key) * 2 ** 16 + (TextHash.hash(key, 1) >>> 16)
 
 /** The request type: query the lease, acquire or renew it, or release it. */
 export type LeaseAction = "look" | "hold" | "release"
 
 export interface LeaseRequest {
-  /** See `VoteBatch.electionId`. */
+  /** See `electionId`. */
   readonly election: number
   /** Identifies one process's campaign in this election. */
   readonly candidate: number

@@ -20,4 +20,7 @@ export const next = (options: {
   readonly wall: number
 }): number => ofTerm(Math.max(Math.floor(options.known / slots) + 1, Math.floor(options.wall / 1000)), options.bootId)
 
+/** When a token from `next` was issued, in Unix milliseconds. */
+export const timeOf = (fence: number): number => 1000 * Math.floor(fence / slots)
+
 export const isValid = (fence: number): boolean => Number.isSafeInteger(fence) && fence > 0 && fence < limit

@@ -1,6 +1,6 @@
 import { assert, describe, it } from "@effect/vitest"
 import { Member } from "../../../../src/index.ts"
-import * as Ballot from "../../../../src/library/cluster/leader/Ballot.ts"
+import * as Ballot from "../../../../src/library/membership/lease/Ballot.ts"
 
 describe("Ballot", () => {
   it("asks again as soon as the lease that made a voter refuse has expired", () => {

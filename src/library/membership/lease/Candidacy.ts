@@ -1,0 +1,234 @@
+/** A member's attempt to get and keep a lease that follows the membership. `Ballot` counts the votes. This adds who votes,
+ * and keeps the electorate equal to the members that respond. PURE.
+ *
+ * Invariants: L1 (two leaders never run at once). */
+import { type BootId, isActive, type Member, type MemberId, type Run } from "../../swim/Member.ts"
+import * as Ballot from "./Ballot.ts"
+import type { Census } from "./Census.ts"
+import * as Electorate from "./Electorate.ts"
+import * as Quorum from "./Quorum.ts"
+import type { LeaseAction, LeaseResponse } from "./Voter.ts"
+
+export const leaseMs = 3000
+const maxVoters = 5
+/** A voter that leaves a request unanswered for this long loses its seat. */
+const silenceMs = 1500
+/** A member that has received a request, and has not answered it after this long, is on 0.11.0. */
+const deafMs = 500
+/** A candidate that is not leading asks this often, at first. */
+const minPollMs = 10
+
+export interface Observation {
+  readonly now: number
+  readonly wall: number
+  readonly census: Census
+  readonly known: Electorate.Known
+  readonly mayFound: boolean
+  /** See `Lease.Options`. */
+  readonly copies: (() => ReadonlyArray<Run> | undefined) | undefined
+}
+
+export interface Step {
+  readonly known: Electorate.Known
+  readonly wish: LeaseAction | undefined
+  readonly to: ReadonlyArray<Member>
+}
+
+/** Why a candidate cannot get the lease. */
+export interface Wait {
+  readonly answered: ReadonlyArray<MemberId>
+  readonly missing: ReadonlyArray<Member>
+  /** See `Quorum.lost`. */
+  readonly lost: ReadonlyArray<MemberId>
+}
+
+interface Contact {
+  readonly bootId: BootId
+  /** When the oldest unanswered request was sent. */
+  askedAt: number | undefined
+  deliveredAt: number | undefined
+  heardAt: number | undefined
+  /** The signature of what it knows. */
+  knows: string | undefined
+}
+
+export class Candidacy {
+  readonly ballot: Ballot.Ballot
+  /** Set once it has begun to lead. */
+  basis: Quorum.Basis | undefined
+  isLossAccepted = false
+  readonly #self: Run
+  readonly #contacts = new Map<MemberId, Contact>()
+  #proposal: { readonly electorate: Electorate.Electorate; readonly at: number } | undefined
+  #serial = 0
+  #pollMs = minPollMs
+  #situation: Quorum.Situation | undefined
+
+  /** Its fence will be higher than `after`. */
+  constructor(self: Run, options: Pick<Ballot.Ballot, "candidate" | "now" | "wall"> & { readonly after: number }) {
+    const { after, ...rest } = options
+    this.#self = self
+    this.ballot = { ...Ballot.make({ ...rest, voters: [], lease: leaseMs }), known: after }
+  }
+
+  get isLeading(): boolean {
+    return this.ballot.state === "leads"
+  }
+
+  #contactOf({ bootId, id }: Run): Contact {
+    const known = this.#contacts.get(id)
+    if (known?.bootId === bootId) return known
+
+    const contact = { bootId, askedAt: undefined, deliveredAt: undefined, heardAt: undefined, knows: undefined }
+    this.#contacts.set(id, contact)
+    this.ballot.votes.delete(id)
+    return contact
+  }
+
+  recordDelivery(to: MemberId): void {
+    const contact = this.#contacts.get(to)
+    if (contact !== undefined) contact.deliveredAt ??= this.ballot.time
+  }
+
+  /** Merge what the voter `knows` before the next step. */
+  recordVote(from: Run, answer: LeaseResponse, knows: Electorate.Known): void {
+    const update = { askedAt: undefined, heardAt: this.ballot.time, knows: Electorate.signature(knows) }
+    Object.assign(this.#contactOf(from), update)
+    Ballot.recordVote(this.ballot, from.id, answer)
+  }
+
+  #isDeaf(member: Run): boolean {
+    const { deliveredAt = Infinity, heardAt } = this.#contactOf(member)
+    return heardAt === undefined && this.ballot.time >= deliveredAt + deafMs
+  }
+
+  #isSilent(member: Run): boolean {
+    return this.ballot.time >= (this.#contactOf(member).askedAt ?? Infinity) + silenceMs
+  }
+
+  #hasAnswered(member: Run): boolean {
+    return this.ballot.time < (this.#contactOf(member).heardAt ?? -Infinity) + silenceMs
+  }
+
+  /** The other members that should vote, if they respond. */
+  #favorites({ census, copies }: Observation): ReadonlyArray<Member> {
+    const members = copies === undefined
+      ? census.elders
+      : (copies() ?? []).flatMap((run) => {
+        const fate = census.fateOf(Electorate.seatOf(run))
+        return fate._tag === "listed" ? [fate.member] : []
+      })
+    return members.filter(({ id, status }) => id !== this.#self.id && isActive(status))
+  }
+
+  /** Nobody else has held the lease during this term, so a voter that is gone has voted for nothing unknown. */
+  #retireGone(known: Electorate.Known, census: Census): Electorate.Known {
+    const gone = Electorate.seats(known).filter((seat) => ["left", "replaced"].includes(census.fateOf(seat)._tag))
+    return gone.reduce((left, [, bootId]) => Electorate.retire(left, bootId), known)
+  }
+
+  #commit(known: Electorate.Known): Electorate.Known {
+    const proposal = this.#proposal
+    if (proposal === undefined || !Ballot.isGrantedSince(this.ballot, proposal.at)) return known
+
+    this.#proposal = undefined
+    return Electorate.merge(known, { current: proposal.electorate, proposed: [] })
+  }
+
+  #propose(known: Electorate.Known, observation: Observation): Electorate.Known {
+    const { census, copies } = observation
+    if (this.#proposal !== undefined || (copies !== undefined && copies() === undefined)) return known
+
+    const seated = Electorate.seats(known).map(([, bootId]) => bootId)
+    const isFit = (member: Member): boolean =>
+      seated.includes(member.bootId) ? !this.#isSilent(member) : this.#hasAnswered(member)
+    const seats = [this.#self, ...this.#favorites(observation).filter(isFit)].slice(0, maxVoters).map(Electorate.seatOf)
+    if (known.proposed.length === 0 && `${seats}` === `${known.current?.seats}`) return known
+
+    // One copy would not survive a crash, so the last other voter keeps its seat until it is gone.
+    const hasOthers = Electorate.seats(known).some((seat) => census.fateOf(seat).member?.id !== this.#self.id)
+    if (copies !== undefined && seats.length === 1 && hasOthers) return known
+
+    const { fence } = this.ballot
+    const electorate = { origin: Electorate.all(known)[0]?.origin ?? fence, fence, serial: ++this.#serial, seats }
+    // Requests are told apart by their times, and an earlier one may have had this one.
+    this.#proposal = { electorate, at: ++this.ballot.time }
+    return Electorate.merge(known, { current: null, proposed: [electorate] })
+  }
+
+  #count(known: Electorate.Known, { census, copies, mayFound }: Observation): Quorum.Situation {
+    const { ballot, isLossAccepted } = this
+    const elders = census.elders.filter((member) => !this.#isDeaf(member))
+    const situation = { known, census, elders, mayFound, guardsData: copies !== undefined, isLossAccepted }
+    const voters = Quorum.voters(situation)
+    for (const voter of voters) this.#contactOf(voter)
+    ballot.voters = voters.map(({ id }) => id)
+    ballot.hasQuorum = (isPresent) => Quorum.decide(situation, isPresent) !== undefined
+    return this.#situation = situation
+  }
+
+  /** A holder also asks those that should become voters, and tells each elder of its electorate once. */
+  #recipients(situation: Quorum.Situation, observation: Observation): ReadonlyArray<Member> {
+    const signature = Electorate.signature(situation.known)
+    const favorites = this.#favorites(observation).filter((member) => !this.#isSilent(member)).slice(0, maxVoters - 1)
+    const uninformed = situation.elders.filter((member) => this.#contactOf(member).knows !== signature)
+    const returning = this.#favorites(observation).filter((member) => this.#isSilent(member))
+    return [...new Set([...Quorum.voters(situation), ...favorites, ...returning, ...uninformed])]
+      .filter(({ status }) => isActive(status))
+  }
+
+  step(observation: Observation): Step {
+    const { ballot } = this
+    const { census, now, wall } = observation
+    let known = observation.known
+
+    Ballot.advanceClock(ballot, { now, wall })
+    if (this.isLeading && ballot.time < ballot.heldUntil) known = this.#retireGone(known, census)
+    let situation = this.#count(known, observation)
+    let wish = Ballot.step(ballot, { now, wall, older: 0 })
+
+    if (this.isLeading) {
+      this.basis ??= Quorum.decide(situation, (id) => (ballot.votes.get(id)?.until ?? 0) > ballot.time)
+      const before = known
+      known = this.#propose(this.#commit(known), observation)
+      if (known !== before) {
+        situation = this.#count(known, observation)
+        wish = "hold"
+      }
+    } else if (wish === "look") {
+      // The last holder is usually about to release the lease.
+      ballot.next = Math.min(ballot.next, ballot.time + this.#pollMs)
+      ballot.due = Math.min(ballot.due, ballot.next)
+      this.#pollMs = Math.min(deafMs, 2 * this.#pollMs)
+    }
+    if (wish === undefined) return { known, wish, to: [] }
+
+    const to = this.#recipients(situation, observation)
+    if (wish !== "release") { for (const member of to) this.#contactOf(member).askedAt ??= ballot.time }
+    for (const [id, { bootId }] of this.#contacts) {
+      if (!census.isListed(id, bootId) && this.#contacts.delete(id)) ballot.votes.delete(id)
+    }
+    return { known, wish, to }
+  }
+
+  /** The members that may have granted it the lease. */
+  get asked(): ReadonlyArray<MemberId> {
+    return [...this.#contacts].filter(([, { askedAt, heardAt }]) => (askedAt ?? heardAt) !== undefined).map(([id]) =>
+      id
+    )
+  }
+
+  /** Undefined unless the members that respond have been too few for a while. */
+  get wait(): Wait | undefined {
+    const { ballot } = this
+    const situation = this.#situation
+    if (situation === undefined || this.isLeading || ballot.time < ballot.begun + silenceMs) return undefined
+
+    const voters = Quorum.voters(situation)
+    const answered = voters.filter((member) => this.#hasAnswered(member)).map(({ id }) => id)
+    if (Quorum.decide({ ...situation, mayFound: true }, (id) => answered.includes(id)) !== undefined) return undefined
+
+    const lost = [...new Set(Quorum.lost(situation).map(({ id }) => id))]
+    return { answered, missing: voters.filter(({ id }) => !answered.includes(id)), lost }
+  }
+}

@@ -1,0 +1,178 @@
+/** Lets at most one member act, however the network splits. An election decides who asks for a lease, and a majority of
+ * voters grants it. Every member can vote, so this runs inside `Membership`. It is silent until some member asks.
+ *
+ * Invariants: L1 (two leaders never run at once), L2 (each term has a higher fence). */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as Queue from "effect/Queue"
+import * as Scope from "effect/Scope"
+import * as Stream from "effect/Stream"
+import * as Background from "../../actor/Background.ts"
+import * as Grace from "../../actor/Grace.ts"
+import { monotonicMillis } from "../../actor/MonotonicClock.ts"
+import { type Run } from "../../swim/Member.ts"
+import * as Alarm from "../Alarm.ts"
+import { type Wait } from "./Candidacy.ts"
+import { Census } from "./Census.ts"
+import { Leases, type Options, type Slot, type Term } from "./Leases.ts"
+import { type Link, Mail } from "./Mail.ts"
+import { AcceptLoss } from "./Note.ts"
+import * as Voter from "./Voter.ts"
+
+export type { Options, Term, Wait }
+
+/** This member's side of one lease. */
+export interface Handle {
+  /** Asks for the lease, or gives it up. The next term's fence will be higher than `after`. */
+  readonly want: (isWanted: boolean, after?: number) => void
+  /** Reads the clock, so it never returns a term that has expired. */
+  readonly term: () => Term | undefined
+  /** The other members in the electorate, and in those that were proposed. */
+  readonly voters: () => ReadonlyArray<Run>
+  /** Whether this member and these would be enough for the lease that it holds. */
+  readonly isBackedBy: (members: ReadonlyArray<Run>) => boolean
+  readonly wait: () => Wait | undefined
+  /** Has the holder compare its voters with `copies` now, rather than at its next renewal. */
+  readonly review: () => void
+  /** Keeps a lease that has ended from being released until the scope closes. It still expires. */
+  readonly occupy: Effect.Effect<void, never, Scope.Scope>
+}
+
+export interface Service {
+  /** A member opens each name at most once at a time. */
+  readonly open: (name: string, options: Options) => Effect.Effect<Handle, never, Scope.Scope>
+  /** Lets every candidate go on that is waiting because most of its voters have restarted. */
+  readonly acceptLoss: Effect.Effect<void>
+  /** Gives up this member's leases and votes, so that the others need not wait for them. */
+  readonly retire: Effect.Effect<void>
+}
+
+/** A seed that has restarted is found within this time. */
+const foundingMs = 3000
+/** How long a member that leaves waits for its work to stop, and then for the others to hear of it. */
+const stopMs = 750
+const farewellMs = 250
+
+const handleOf = (leases: Leases, slot: Slot, wake: () => void): Handle => ({
+  want: (isWanted, after = 0) => {
+    slot.after = Math.max(slot.after, after)
+    if (isWanted === slot.isWanted) return
+    slot.isWanted = isWanted
+    if (!isWanted) leases.advance(slot)
+    wake()
+  },
+  term: () => {
+    leases.refresh(slot)
+    return leases.termOf(slot)
+  },
+  voters: () => leases.votersOf(slot),
+  isBackedBy: (members) => leases.isBackedBy(slot, members),
+  wait: () => slot.candidacy?.wait,
+  review: wake,
+  occupy: Effect.asVoid(Effect.acquireRelease(Effect.sync(() => slot.occupants++), () =>
+    Effect.sync(() => {
+      slot.occupants--
+      wake()
+    })))
+})
+
+export const make = Effect.fnUntraced(function*(link: Link): Effect.fn.Return<Service, never, Scope.Scope> {
+  const clock = yield* Clock.Clock
+  const scope = yield* Effect.scope
+  const context = yield* Effect.context<never>()
+  const { bootId, id } = yield* link.self
+  const startedAt = monotonicMillis(clock)
+  const wakes = yield* Queue.sliding<void>(1)
+  const wake = (): void => void Queue.offerUnsafe(wakes, undefined)
+  const delayed: Array<Effect.Effect<void>> = []
+  const later = (ms: number, act: () => void): void =>
+    ms > 0 ? void delayed.push(Effect.delay(Effect.sync(act), ms)) : act()
+
+  const mail = new Mail({ id, bootId }, link, {
+    receive: (from, entry) => leases.receive(from, entry),
+    onDelivered: (to, asks) => leases.recordDelivery(to, asks)
+  })
+  const leases: Leases = new Leases({ id, bootId }, { clock, mail, wake, later })
+  const alarm = Alarm.make({ clock, scope, ring: wake })
+  let isCensusStale = true
+
+  const pass = Effect.gen(function*() {
+    if (isCensusStale && [...leases.slots].some(({ isWanted }) => isWanted)) {
+      isCensusStale = false
+      leases.census = new Census(yield* link.members)
+    }
+    yield* alarm.arm(leases.step())
+    for (const work of [...mail.take(), ...delayed.splice(0)]) yield* Effect.forkIn(work, scope)
+  })
+  yield* Background.fork("lease messages", mail.read)
+  yield* Background.fork("leases", Effect.forever(Effect.andThen(Queue.take(wakes), pass)))
+
+  /** Only a candidate needs these. */
+  const watch = Effect.gen(function*() {
+    const onChange = Effect.sync(() => {
+      isCensusStale = true
+      wake()
+    })
+    const accept = Effect.sync(() => {
+      for (const { candidacy } of leases.slots) if (candidacy?.wait?.lost.length) candidacy.isLossAccepted = true
+      wake()
+    })
+    const allowFounding = Effect.gen(function*() {
+      yield* link.ready
+      const leftMs = startedAt + foundingMs - monotonicMillis(clock)
+      if (leftMs > 0 && (yield* Grace.MayHaveRestarted)) yield* Grace.sleep(leftMs)
+      leases.mayFound = true
+      wake()
+    })
+    const changes = Stream.filter(link.changes, ({ _tag }) => _tag !== "ItemChanged")
+    yield* Background.fork("lease voters", Stream.runForEach(changes, () => onChange))
+    yield* Background.fork(
+      "lease losses",
+      Effect.eventually(Stream.runForEach(link.messages(AcceptLoss), () => accept))
+    )
+    yield* Background.once("lease founding", allowFounding)
+  })
+  const startWatching = yield* Effect.cached(watch.pipe(Scope.provide(scope), Effect.provideContext(context)))
+
+  const sendNow = Effect.suspend(() => Effect.all(mail.take(), { concurrency: "unbounded", discard: true })).pipe(
+    Effect.interruptible,
+    Effect.timeoutOption(farewellMs)
+  )
+  const open: Service["open"] = Effect.fnUntraced(function*(name, options) {
+    yield* startWatching
+    const election = Voter.electionId(name)
+    const slot: Slot = {
+      ...options,
+      election,
+      isWanted: false,
+      after: 0,
+      candidacy: undefined,
+      ended: [],
+      occupants: 0,
+      reported: ""
+    }
+    const handle = handleOf(leases, slot, wake)
+    leases.slots.add(slot)
+    yield* Effect.addFinalizer(() =>
+      Effect.sync(() => {
+        handle.want(false)
+        leases.release(slot)
+        leases.slots.delete(slot)
+        wake()
+      })
+    )
+    return handle
+  }, Effect.uninterruptible)
+
+  const retire = Effect.gen(function*() {
+    if (leases.isIdle) return
+    leases.isLeaving = true
+    leases.step()
+    const isBusy = (): boolean => [...leases.slots].some(({ ended }) => ended.length > 0)
+    for (let waitedMs = 0; waitedMs < stopMs && isBusy(); waitedMs += 25) yield* Effect.sleep(25)
+
+    leases.retire(new Census(yield* link.members))
+    yield* sendNow
+  })
+  return { open, retire, acceptLoss: Effect.ignore(link.broadcast(AcceptLoss, null), { log: "Warn" }) }
+})

@@ -1,0 +1,14 @@
+import { expect, it } from "@effect/vitest"
+import * as PreviousRelease from "../../tools/PreviousRelease.ts"
+import * as Releases from "../network/Releases.ts"
+import * as History from "./History.ts"
+
+it.each([["crash", 3], ["handover", 2], ["deposed", 3], ["outdated", 3], ["", 4]] as const)(
+  "has one leader and repeats no ticket through the scene '%s' on %i members",
+  async (scene, size) => expect(await History.run({ seed: 1, size, only: [scene] })).toBeUndefined()
+)
+
+it("repeats no ticket while members of the previous release are replaced", async () => {
+  const previous = await Releases.load(PreviousRelease.version)
+  expect(await History.run({ seed: 4, size: 3, only: ["crash"], previous })).toBeUndefined()
+})

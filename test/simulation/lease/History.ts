@@ -1,0 +1,222 @@
+/** Runs one random history of crashes, stops, restarts, partitions and pauses, and checks:
+ *
+ * - `alone`: two terms of a job never overlap.
+ * - `fence`: each term has a higher fence.
+ * - `once`: no ticket is issued twice, unless the operator has accepted a loss.
+ * - `resumes`: after one fault in a calm cluster, work goes on in time, and once every fault has ended, it all does.
+ * - `steady`: a minority neither interrupts the majority's leader, nor displaces it afterward.
+ *
+ * Members have no disk, so two that restart where they find only each other form a new cluster. No history does that. */
+import * as Clock from "effect/Clock"
+import * as Effect from "effect/Effect"
+import * as TestClock from "effect/testing/TestClock"
+import { Handover } from "../../../src/index.ts"
+import { mulberry32 } from "../../../src/testing/World.ts"
+import type * as Releases from "../network/Releases.ts"
+import * as Desks from "./Desks.ts"
+
+export interface Options {
+  readonly seed: number
+  readonly size?: number | undefined
+  readonly only?: ReadonlyArray<string> | undefined
+  /** The release that the members are replaced from, in every fourth history. */
+  readonly previous?: Releases.Release | undefined
+  readonly verbose?: boolean | undefined
+  readonly onTime?: ((event: string, seconds: number) => void) | undefined
+}
+
+const stepsPerHistory = 7
+
+const play = Effect.fnUntraced(function*({ only, onTime, previous, seed, size: given, verbose }: Options) {
+  const random = mulberry32(seed)
+  const below = (count: number): number => Math.floor(random() * count)
+  const pick = <A>(all: ReadonlyArray<A>): A | undefined => all[below(all.length)]
+  const size = given ?? pick([2, 2, 3, 3, 3, 3, 4, 4, 5, 5, 6, 7, 8, 9]) ?? 3
+  const from = seed % 4 === 0 ? previous : undefined
+  yield* TestClock.setTime(Date.UTC(2030, 0) - Date.UTC(2030, 0) % 1e7)
+  const { cluster, ledger, names, old } = yield* Desks.make({
+    seed,
+    size,
+    latencyMs: pick([1, 1, 10]) ?? 1,
+    from,
+    verbose
+  })
+
+  type Member = Effect.Success<ReturnType<typeof cluster.start>>
+  const running = new Map<string, Member>()
+  const paused = new Set<string>()
+  /** The members that have started since the cluster was last whole, and so may know nothing of it. */
+  const fresh = new Set<string>()
+  const played: Array<string> = []
+  const log = (event: string) =>
+    Effect.map(Clock.currentTimeMillis, (now) => {
+      played.push(event)
+      if (verbose === true) console.log(`${(now % 1e7 / 1000).toFixed(3)} ${event}`)
+    })
+  const wait = (ms: number) => TestClock.adjust(Math.round(ms))
+  const awake = () => [...running.keys()].filter((name) => !paused.has(name))
+  const membersOf = (some: ReadonlyArray<string>) => some.flatMap((name) => running.get(name) ?? [])
+
+  const start = Effect.fnUntraced(function*(name: string) {
+    yield* log(`start ${name}`)
+    running.set(name, yield* Effect.orDie(cluster.start(name)))
+    fresh.add(name)
+  })
+  const end = Effect.fnUntraced(function*(how: "kill" | "stop" | "vanish", name: string | undefined) {
+    const member = running.get(name ?? "")
+    const hasHeir = [...running.keys()].some((other) => other !== name && !fresh.has(other))
+    if (name === undefined || member === undefined || !hasHeir) return
+    yield* log(`${how} ${name}`)
+    yield* Effect.orDie(member[how])
+    for (const set of [running, paused, fresh]) set.delete(name)
+  })
+  const mend = Effect.gen(function*() {
+    yield* log("heal")
+    yield* cluster.heal
+    for (const member of membersOf([...paused])) yield* member.resume
+    paused.clear()
+  })
+  const split = (side: ReadonlyArray<string>) =>
+    Effect.andThen(
+      log(`isolate ${side}`),
+      cluster.partition(membersOf(side), membersOf(names.filter((name) => !side.includes(name))))
+    )
+
+  /** Returns how long each activity takes to make progress. */
+  const awaitProgress = Effect.fnUntraced(function*(limitMs: number) {
+    const began = yield* Clock.currentTimeMillis
+    const took = new Map<Desks.Activity, number>()
+    for (let ms = 0; ms < limitMs && took.size < Desks.activities.length; ms += 100) {
+      yield* wait(100)
+      for (const [activity, at] of ledger.progress) {
+        if (at > began + 50 && !took.has(activity)) took.set(activity, at - began)
+      }
+    }
+    return took
+  })
+  const requireProgress = Effect.fnUntraced(function*(event: string, limits: Readonly<Record<Desks.Activity, number>>) {
+    const took = yield* awaitProgress(Math.max(...Object.values(limits)))
+    for (const activity of Desks.activities) {
+      const ms = took.get(activity) ?? Infinity
+      onTime?.(`${event}, ${activity}`, ms / 1000)
+      if (ms > limits[activity]) {
+        ledger.violate(yield* Clock.currentTimeMillis, "resumes", `${activity} took ${ms} ms after ${event}`)
+      }
+    }
+  })
+  const settle = Effect.gen(function*() {
+    yield* mend
+    for (const name of names) if (!running.has(name)) yield* start(name)
+    yield* wait(4000)
+    if ((yield* awaitProgress(45_000)).size < Desks.activities.length) {
+      // Only the loss of most voters may need the operator.
+      if (played.filter((event) => /^(kill|vanish|stop)/.test(event)).length < 2) {
+        ledger.violate(yield* Clock.currentTimeMillis, "resumes", "work did not go on after the faults had ended")
+      }
+      yield* log("accept loss")
+      ledger.forgetTickets()
+      for (const member of membersOf(names.slice(0, 1))) yield* Effect.orDie(member.run(Handover.acceptLoss))
+      yield* requireProgress("an accepted loss", { gossip: 20_000, master: 20_000, value: 20_000, map: 20_000 })
+    }
+    fresh.clear()
+  })
+
+  const any = () => pick([...running.keys()])
+  const oldest = () => awake()[0]
+  const faults: Readonly<Record<string, () => Effect.Effect<unknown>>> = {
+    kill: () => end("kill", pick([any(), oldest()])),
+    vanish: () => end("vanish", pick([any(), oldest()])),
+    stop: () => end("stop", pick(awake())),
+    restart: () => {
+      const name = pick(names.filter((each) => !running.has(each)))
+      return name === undefined || fresh.size > 0 ? Effect.void : start(name)
+    },
+    partition: () => split([...running.keys()].filter(() => below(2) === 0)),
+    isolate: () => split([oldest() ?? ""]),
+    cut: () => {
+      const [source, target] = membersOf([any() ?? "", any() ?? ""])
+      return source && target && source !== target
+        ? Effect.andThen(log(`cut ${source.name} > ${target.name}`), cluster.cut(source, target))
+        : Effect.void
+    },
+    pause: () => {
+      const [member] = membersOf([pick([pick(awake()), oldest()]) ?? ""])
+      if (member === undefined) return Effect.void
+      paused.add(member.name)
+      return Effect.andThen(log(`pause ${member.name}`), member.pause)
+    },
+    heal: () => mend
+  }
+
+  /** Each begins in a calm cluster. */
+  const scenes: Readonly<Record<string, () => Effect.Effect<unknown>>> = {
+    crash: Effect.fnUntraced(function*() {
+      if (size < 3) return
+      yield* end("kill", pick([any(), oldest()]))
+      yield* requireProgress("a crash", { gossip: 15_000, master: 3500, value: 3700, map: 5000 })
+    }),
+    handover: Effect.fnUntraced(function*() {
+      yield* end("stop", oldest())
+      yield* requireProgress("a stop", { gossip: 2000, master: 500, value: 700, map: 1500 })
+    }),
+    minority: Effect.fnUntraced(function*() {
+      const { leader, terms } = ledger.standing("gossip")
+      yield* split([pick(names.filter((name) => name !== leader)) ?? ""])
+      yield* wait(16_000)
+      yield* mend
+      yield* wait(8000)
+      const now = yield* Clock.currentTimeMillis
+      if (ledger.standing("gossip").terms !== terms) {
+        ledger.violate(now, "steady", `${leader} lost its term to a minority`)
+      }
+    }),
+    deposed: () => Effect.andThen(split([oldest() ?? ""]), wait(14_000)),
+    /** Members crash one at a time, until only two are left. */
+    decline: Effect.fnUntraced(function*() {
+      for (const name of names.slice(2)) yield* Effect.andThen(end("kill", name), wait(4000))
+      yield* requireProgress("a decline", { gossip: 15_000, master: 3500, value: 3700, map: 5000 })
+    }),
+    /** The others go on without one member, and then all restart. */
+    outdated: Effect.fnUntraced(function*() {
+      const [alone = "", ...others] = names.toSorted(() => random() - 0.5)
+      yield* split([alone])
+      yield* wait(14_000)
+      for (const name of others) yield* end("kill", name)
+    })
+  }
+
+  for (const name of names) yield* Effect.andThen(start(name), wait(100))
+  yield* requireProgress("the start", { gossip: 8000, master: 8000, value: 8000, map: 8000 })
+  yield* wait(1000)
+  fresh.clear()
+
+  ledger.checksFences = from === undefined
+  for (const name of [...old].toSorted(() => random() - 0.5)) {
+    yield* end("stop", name)
+    old.delete(name)
+    yield* Effect.andThen(start(name), wait(1500))
+    fresh.clear()
+  }
+  if (from !== undefined) yield* Effect.andThen(awaitProgress(10_000), wait(1000))
+  ledger.checksFences = true
+
+  const scene = pick(only ?? [...Object.keys(scenes), ...Array<string>(8).fill("")]) ?? ""
+  yield* scenes[scene]?.() ?? Effect.void
+  for (
+    let left = Object.hasOwn(scenes, scene) ? 0 : stepsPerHistory;
+    left > 0 && ledger.violations.length === 0;
+    left--
+  ) {
+    yield* pick(Object.values(faults))?.() ?? Effect.void
+    yield* wait(pick([50, 1000, 3500, 3500, 9000]) ?? 0)
+  }
+  if (ledger.violations.length === 0) yield* settle
+
+  const [violation] = ledger.violations
+  for (const member of running.values()) yield* member.kill
+  return violation && `seed ${seed} (${size} members; ${played.slice(size).join(", ")}): ${violation}`
+})
+
+/** Returns the first violation. */
+export const run = (options: Options): Promise<string | undefined> =>
+  Effect.runPromise(play(options).pipe(Effect.scoped, Effect.provide(TestClock.layer())))

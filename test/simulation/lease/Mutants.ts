@@ -1,0 +1,49 @@
+/** Known bugs in leases, each of which the checker must detect. `npm run sim -- mutants lease` runs them. */
+import type { Mutant } from "../mutants/Mutant.ts"
+
+/** `file` is relative to `src/library`. */
+type Edit = readonly [file: string, original: string, replacement: string]
+
+const mutant = (name: string, only: string, size: number, violates: string, ...edits: ReadonlyArray<Edit>): Mutant => ({
+  name: `lease-${name}`,
+  simulation: "lease",
+  only,
+  size,
+  violates,
+  edits: edits.map(([file, original, replacement]) => ({ file: `src/library/${file}.ts`, original, replacement }))
+})
+
+export const all: ReadonlyArray<Mutant> = [
+  mutant("no-majority", "minority", 3, "alone", ["swim/Majority", "present > missing", "present > 0"]),
+  mutant("both-halves-win", "minority", 2, "alone", ["membership/lease/Quorum", "present[0] === fates[0]", "true"]),
+  mutant("never-expires", "deposed", 3, "alone", [
+    "membership/lease/Ballot",
+    "at + trustedFraction * self.lease",
+    "at + 10 * self.lease"
+  ]),
+  mutant("minority-displaces", "minority", 3, "steady", [
+    "cluster/leader/Candidate",
+    "observation.hasLease === true",
+    "false"
+  ]),
+  mutant("voters-never-change", "decline", 5, "resumes", [
+    "membership/lease/Candidacy",
+    "? !this.#isSilent(member) :",
+    "? true :"
+  ], ["membership/lease/Candidacy", "id !== this.#self.id && isActive(status)", "id !== this.#self.id"]),
+  mutant("no-retirement", "handover", 2, "resumes", ["membership/lease/Lease", "if (leases.isIdle) return", "return"], [
+    "membership/lease/Candidacy",
+    "known = this.#retireGone(known, census)",
+    "known = known"
+  ], ["membership/lease/Quorum", `_tag === "left" || `, ""]),
+  mutant("answers-before-copying", "deposed", 3, "once", [
+    "replicated/Master",
+    "holder.settings.isLeased ? this.onceCopied(result) : result",
+    "result"
+  ]),
+  mutant("outdated-copy-goes-on", "outdated", 3, "once", [
+    "membership/lease/Quorum",
+    "!situation.guardsData || situation.isLossAccepted",
+    "true"
+  ])
+]
