@@ -37,6 +37,8 @@ export const searchMs = 60_000
 const volumeSearchMs = 5000
 /** An app that has had no call for this long is unlikely to get one while it stops. */
 const unusedMs = 5000
+/** How long a busy gateway may take to accept the connections that are waiting. */
+const acceptMs = 20_000
 const pollMs = 20
 const maxNamed = 10
 
@@ -85,7 +87,7 @@ export class Drain {
     // Clients cannot reconnect to a socket that closes, so all of their streams get the drain time.
     if (!listeners.isShared) dispatcher.closingUntil = this.#lateAt = now()
     this.#logPending()
-    if (!listeners.isShared) this.#closeListeners(lingerMs)
+    if (!listeners.isShared) await this.#closeListeners(lingerMs)
     await this.#finishClosing()
     const since = now()
     this.#search = { since, departure: hasVolumes ? "after-drain" : "before-drain" }
@@ -109,7 +111,7 @@ export class Drain {
       await this.#announce()
       await this.#linger(lingerMs)
       this.#logPending()
-      this.#closeListeners(lingerMs)
+      await this.#closeListeners(lingerMs)
     } else {
       const searchedMs = now() - this.#search.since
       if (this.#search.departure === "before-drain") await this.#announce()
@@ -160,9 +162,13 @@ export class Drain {
     await this.#until(() => this.#work.listClients().length === 0 || now() >= until)
   }
 
-  #closeListeners(lingerMs: number): void {
-    const { listeners, now } = this.#parts
-    if (!listeners.isShared) this.#lateAt = Math.min(this.#lateAt, now())
+  async #closeListeners(lingerMs: number): Promise<void> {
+    const { dispatcher, listeners, now } = this.#parts
+    if (!listeners.isShared) {
+      // The kernel resets the connections that a closing socket has not accepted.
+      await dispatcher.admission.awaitEmptyQueues(acceptMs)
+      this.#lateAt = Math.min(this.#lateAt, now())
+    }
     listeners.stop()
     const sharedMs = listeners.isYielded ? handoverIdleMs : QuietMoment.requestMs
     this.#idleMs = listeners.isShared ? sharedMs : Math.min(lingerMs, QuietMoment.requestMs)

@@ -2,6 +2,7 @@
 import { describe, expect, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import { setTimeout as sleep } from "node:timers/promises"
 import { LocalCluster, request, shoal, waitUntil } from "./LocalCluster.ts"
 
 /** Waits until the HTTP listener refuses connections. */
@@ -52,6 +53,24 @@ describe("A stopping node", () => {
     const next = await cluster.add("n1")
     await expect.poll(() => [...new Set(next.stderr.match(/(?<=received )\w+ \w+/g))].sort())
       .toEqual(names.flatMap((name) => [`${name} call`, `${name} exit`]).sort())
+  })
+
+  it("answers the connections that it had not yet accepted when its linger ended", async ({ onTestFinished }) => {
+    const cluster = await LocalCluster.empty({ env: { SHOAL_LINGER: "1s" } })
+    onTestFinished(() => cluster.stop())
+    const node = await cluster.add("n1")
+    await node.json("/system/functions", { service: "echo", bundle: btoa(`export default () => new Response("ok")`) })
+    await request(`${node.http}/function/echo`)
+
+    node.kill("SIGTERM")
+    await waitUntil("the drain", async () => (await request(`${node.http}/readyz`)).status === 503)
+    await sleep(100)
+    node.kill("SIGSTOP")
+    const call = () => fetch(`${node.http}/function/echo`, { method: "POST" }).then((_) => _.text(), String)
+    const calls = Promise.all(Array.from({ length: 100 }, call))
+    await sleep(1500)
+    node.kill("SIGCONT")
+    expect(new Set(await calls)).toEqual(new Set(["ok"]))
   })
 
   it("accepts a job from a call that was in a long synchronous step", async ({ onTestFinished }) => {

@@ -5,6 +5,7 @@
  * many clients repeat a refused call at once, which would leave no time for the calls that can be served.
  *
  * Invariants: M5 (at most `maxWaiting` calls and as many refusals wait). */
+import { setImmediate as nextTurn } from "node:timers/promises"
 import type { Clock } from "../../../os/Clock.ts"
 
 const callsPerTurn = 48
@@ -27,6 +28,7 @@ export class Admission {
   readonly #byVersion = new WeakMap<object, Lane>()
   #limit = callsPerTurn
   #hasAccepted = false
+  #connections = 0
   #waiting = 0
   #delayed = 0
   #refusals = 0
@@ -43,6 +45,18 @@ export class Admission {
 
   accepted(): void {
     this.#hasAccepted = true
+    this.#connections++
+  }
+
+  /** Resolves once a whole turn has brought no connection, which shows that the listeners' queues are empty. */
+  async awaitEmptyQueues(timeoutMs: number): Promise<void> {
+    const until = this.#clock.now() + timeoutMs
+    await nextTurn() // This turn may have polled already.
+    let before: number
+    do {
+      before = this.#connections
+      await nextTurn()
+    } while (this.#connections > before && this.#clock.now() < until)
   }
 
   /** Returns whether a call to a version may start now. If not, pass it to `defer`. */
