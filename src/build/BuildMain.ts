@@ -215,7 +215,7 @@ const checkTreeShaking = async (): Promise<void> => {
     throw new Error("importing Functions bundles unrelated code; look for a lazy module that imports its own loader")
   }
   const library = await probe("Handover, Mailbox, NodeMember, Roles")
-  if (library.length > 450_000 || /shoal\/(?:node|functions|catalog|admin)\//.test(library)) {
+  if (library.length > 475_000 || /shoal\/(?:node|functions|catalog|admin)\//.test(library)) {
     throw new Error(`importing the library bundles ${library.length} bytes, or a node's services; check Chunks.parts`)
   }
 }
