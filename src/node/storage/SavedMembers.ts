@@ -62,8 +62,10 @@ export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effec
  * peers keeps its old list, so that another restart does not make it forget them. */
 export const save = (membership: Membership["Service"]): Effect.Effect<void, never, Store.Store | Trust> =>
   Effect.gen(function*() {
-    const standing = yield* (yield* Trust).standing
-    if (standing !== "current" && standing !== "isolated") return
+    const trust = yield* Trust
+    const standing = yield* trust.standing
+    const hasFoundAll = standing === "starting" && trust.unheard.size === 0
+    if (standing !== "current" && standing !== "isolated" && !hasFoundAll) return
     const store = yield* Store.Store
     yield* store.replace(path, Store.seal(yield* membership.saved))
   }).pipe(
