@@ -40,6 +40,10 @@ export const includes = (seats: ReadonlyArray<Seat>, copy: string | undefined): 
 export const isLater = (a: Layout | undefined, b: Layout | undefined): a is Layout =>
   a !== undefined && (b === undefined || a.term > b.term || (a.term === b.term && a.id > b.id))
 
+/** Whether two sides of a partition each began this term, as they can after a recovery that accepted a loss. */
+export const areRivals = (a: Layout | undefined, b: Layout | undefined): boolean =>
+  a !== undefined && a.term === b?.term && a.id !== b.id
+
 /** Is equal for layouts that differ only in their term and their primary. */
 export const signature = ({ absent, active, diverged, tiebreaker }: Layout): string => {
   const names = [active, absent, diverged].map((seats) => seats.map(({ copy, node }) => `${copy} ${node}`).sort())
