@@ -214,6 +214,19 @@ export interface Service {
   ) => Effect.Effect<void, InvalidMember | HasLeft>
 }
 
+const linkOf = (shell: Shell.Shell, self: () => Member): Link => {
+  const { broadcast, send } = new MessageSender(shell)
+  return {
+    self: Effect.sync(self),
+    members: Effect.sync(() => [self(), ...Swim.members(shell.swim).slice(1).map(copy)]),
+    changes: shell.changes.stream,
+    ready: Deferred.await(shell.signals.ready),
+    messages: (definition) => shell.messages.read(definition),
+    broadcast,
+    send
+  }
+}
+
 const make = Effect.fnUntraced(function*(
   options: Config.Options
 ): Effect.fn.Return<
@@ -223,7 +236,7 @@ const make = Effect.fnUntraced(function*(
 > {
   const config = yield* Effect.fromResult(Config.resolve(options))
   const shell = yield* Shell.make(config)
-  const { changes, post, signals, stop, swim } = shell
+  const { post, signals, stop, swim } = shell
   const scope = yield* Effect.scope
   const command = (command: Swim.Command) => post({ _tag: "Command", command })
   // The core enforces `leaveTimeout` itself. This timeout is only a safety net.
@@ -251,16 +264,7 @@ const make = Effect.fnUntraced(function*(
       return command({ _tag: "SetMeta", meta: announced })
     })
   const self = () => copy({ ...Swim.self(swim), meta: announced }) // `SetMeta` may still be queued
-  const { broadcast, send } = new MessageSender(shell)
-  const link: Link = {
-    self: Effect.sync(self),
-    members: Effect.sync(() => [self(), ...Swim.members(swim).slice(1).map(copy)]),
-    changes: changes.stream,
-    ready: Deferred.await(signals.ready),
-    messages: (definition) => shell.messages.read(definition),
-    broadcast,
-    send
-  }
+  const link = linkOf(shell, self)
   const leases = yield* Lease.make(link)
   return Membership.of({
     ...link,

@@ -6,7 +6,7 @@ import * as Schedule from "effect/Schedule"
 import type * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Background from "../actor/Background.ts"
-import { InDoubt, type NotMaster } from "../cluster/ClusterError.ts"
+import type { InDoubt, NotMaster } from "../cluster/ClusterError.ts"
 import * as Version from "../cluster/state/Version.ts"
 import { Codec } from "./Codec.ts"
 import type { Entry } from "./Entries.ts"
@@ -134,7 +134,7 @@ export const make = Effect.fnUntraced(
         if (holder.draft !== value) return Effect.fail(master.notMaster())
         const known = value.peek()
         return known === undefined ? Effect.andThen(value.decode(), onMaster(f)) : Effect.succeed(f(known.value))
-      }).pipe(Effect.mapError((error) => error instanceof InDoubt ? error : master.notMaster()))
+      }).pipe(Effect.mapError((error) => typeof error !== "string" && error._tag === "InDoubt" ? error : master.notMaster()))
     const modify = <B>(f: (value: A) => readonly [B, A]): Effect.Effect<B, InDoubt | NotMaster> =>
       onMaster((current) => {
         const [result, next] = f(current)

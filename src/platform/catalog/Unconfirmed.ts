@@ -3,7 +3,7 @@ import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 
 /** The admin API provides this for each request. */
-export const Listener = Context.Reference<(nodes: ReadonlyArray<string>) => void>("shoal/catalog/Unconfirmed", {
+export const Listener = Context.Reference<(nodes: ReadonlyArray<string>) => void>("shoal/catalog/Listener", {
   defaultValue: () => () => {}
 })
 

@@ -34,7 +34,7 @@ for (let count = 0; count < Number(values.seeds); count++) {
   if (violation !== undefined) console.log(violation, `(${++failed})`)
 }
 
-for (const [event, all] of [...times].sort()) {
+for (const [event, all] of [...times].sort(([a], [b]) => a.localeCompare(b))) {
   const sorted = all.toSorted((a, b) => a - b)
   console.log(`${event}: median ${sorted[sorted.length >> 1]} s, longest ${sorted.at(-1)} s, ${sorted.length} times`)
 }

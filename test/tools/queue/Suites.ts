@@ -166,6 +166,7 @@ const regular = [
   sim("lifecycle:short", "lifecycle --seeds=2", { ...gateOnly, ...lifecycle }),
   sim("lifecycle", "lifecycle", { ...full, ...lifecycle }),
   sim("mutants", "mutants", { ...full, ...compute }),
+  sim("lease", "lease --seeds=100", { ...full, ...compute }),
   sim("hot-key", "hot-key", { ...full, ...compute }),
 
   project("io", gate),

@@ -143,7 +143,7 @@ export class Candidacy {
     const isFit = (member: Member): boolean =>
       seated.includes(member.bootId) ? !this.#isSilent(member) : this.#hasAnswered(member)
     const seats = [this.#self, ...this.#favorites(observation).filter(isFit)].slice(0, maxVoters).map(Electorate.seatOf)
-    if (known.proposed.length === 0 && `${seats}` === `${known.current?.seats}`) return known
+    if (known.proposed.length === 0 && seats.join() === known.current?.seats.join()) return known
 
     // One copy would not survive a crash, so the last other voter keeps its seat until it is gone.
     const hasOthers = Electorate.seats(known).some((seat) => census.fateOf(seat).member?.id !== this.#self.id)

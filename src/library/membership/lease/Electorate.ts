@@ -42,7 +42,7 @@ export const seats = (known: Known): ReadonlyArray<Seat> => all(known).flatMap((
 
 /** Equal for equal knowledge. */
 export const signature = (known: Known): string =>
-  `${known.current === null} ${all(known).map(({ fence, seats, serial }) => `${fence} ${serial} ${seats}`).join(";")}`
+  JSON.stringify([known.current === null, all(known).map(({ fence, seats, serial }) => [fence, serial, seats])])
 
 export const compare = (a: Electorate, b: Electorate): number => a.fence - b.fence || a.serial - b.serial
 

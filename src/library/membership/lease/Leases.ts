@@ -204,7 +204,7 @@ export class Leases {
 
       const wait = slot.candidacy?.wait
       const known = Electorate.signature(this.knownOf(slot.election))
-      const state = `${this.termOf(slot)?.fence} ${known} ${wait?.missing.map(({ id }) => id)} ${wait?.lost}`
+      const state = JSON.stringify([this.termOf(slot)?.fence, known, wait?.missing.map(({ id }) => id), wait?.lost])
       if (state === slot.reported) continue
       slot.reported = state
       slot.onChange()

@@ -386,7 +386,7 @@ it("honors a lease only in time, in its term, with its pass and until the copy i
     now: 0,
     reads: [{ _tag: "List", namespace, prefix: "", limit: 1 }]
   })
-  copy.run("confirm", question!)
+  copy.run("confirm", question ?? expect.unreachable("the read asked for no confirmation"))
   expect([read(2999), read(2999, { offset: 2001 })]).toEqual(["Found", "Missing"])
   expect(() => read(3000)).toThrow("stale")
   expect(() => read(0, { term: "0-a" })).toThrow("stale")
