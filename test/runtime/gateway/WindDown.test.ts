@@ -160,15 +160,12 @@ describe("A stopping node", () => {
     }
   )
 
-  it.for([["slow", false], ["python", true]] as const)(
-    "keeps its own socket open only for a server that needs it to reach the node: %s",
-    async ([name, isOpen]) => {
-      await using site = await start()
-      const running = site.call(`${name}/3000`)
-      const stopping = site.stop(false)
-      await site.sleep(2900)
-      expect(site.network.isListening(site.first.port)).toBe(isOpen)
-      await Promise.all([running, stopping])
-    }
-  )
+  it.for(["slow", "python"])("closes its own socket while a call is still running: %s", async (name) => {
+    await using site = await start()
+    const running = site.call(`${name}/3000`)
+    const stopping = site.stop(false)
+    await site.sleep(2900)
+    expect(site.network.isListening(site.first.port)).toBe(false)
+    await Promise.all([running, stopping])
+  })
 })
