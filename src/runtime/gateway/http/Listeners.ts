@@ -179,7 +179,9 @@ export class Listeners {
       connection.preview = preview
     })
     this.#options.admit(server)
-    const address = (this.#options.listen ?? listen)(server, "http", { host: this.#localHost, port: 0 })
+    // A preview's address appears in the URLs of its requests.
+    const host = preview === undefined ? this.#localHost : LocalHost.another(this.#localHost)
+    const address = (this.#options.listen ?? listen)(server, "http", { host, port: 0 })
     this.#local.set(key, { server, address, preview })
     address.catch(() => this.#closeLocal(key)) // The caller reports it.
     return address

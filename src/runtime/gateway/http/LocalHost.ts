@@ -29,9 +29,14 @@ const isUsable = (host: string): Promise<boolean> =>
 
 export const fallback = "127.0.0.1"
 
+const random = (): string => `127.${randomInt(1, 255)}.${randomInt(256)}.${randomInt(1, 255)}`
+
+/** Returns an address that is as usable as the chosen one, but does not reveal it. */
+export const another = (chosen: string): string => chosen === fallback ? fallback : random()
+
 /** Returns undefined if no program on this machine could reach such a listener. */
 export const choose = async (): Promise<string | undefined> => {
-  for (const host of [`127.${randomInt(1, 255)}.${randomInt(256)}.${randomInt(1, 255)}`, fallback]) {
+  for (const host of [random(), fallback]) {
     if (await isUsable(host)) return host
   }
   return undefined
