@@ -10,19 +10,19 @@ import * as Example from "./Example.ts"
 
 it("the ticket desk keeps counting when its master stops", async ({ onTestFinished }) => {
   const file = Path.join(Example.directory(), "layers/desk.ts")
-  const start = async (name: string, more = {}) => {
-    const address = `127.0.0.1:${await freePort()}`
-    const env = { SHOAL_NAME: name, SHOAL_BIND: address, ...more }
+  const start = (name: string, address: string, seed: string) => {
+    const env = { SHOAL_NAME: name, SHOAL_BIND: address, SHOAL_JOIN: seed }
     const child = spawn(process.execPath, [file], { env, stdio: ["ignore", "pipe", "pipe"] })
     onTestFinished(() => void child.kill("SIGKILL"))
     let output = ""
     for (const stream of [child.stdout, child.stderr]) stream.setEncoding("utf8").on("data", (text) => output += text)
     const tickets = () => Array.from(output.matchAll(/^ticket (\d+) for Ada$/gm), ([, number]) => Number(number))
-    return { address, child, tickets, output: () => output }
+    return { child, tickets, output: () => output }
   }
-  const first = await start("a")
-  await waitUntil("the master issues tickets", () => first.tickets().length > 0)
-  const second = await start("b", { SHOAL_JOIN: first.address })
+  const [a, b] = [`127.0.0.1:${await freePort()}`, `127.0.0.1:${await freePort()}`]
+  const [one, other] = [start("a", a, b), start("b", b, a)]
+  await waitUntil("the master issues tickets", () => one.tickets().length + other.tickets().length > 0)
+  const [first, second] = one.tickets().length > 0 ? [one, other] : [other, one]
   await waitUntil("the second member is a replica", () => /replica/.test(second.output()))
   assert.isEmpty(second.tickets())
   first.child.kill("SIGINT")

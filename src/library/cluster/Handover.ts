@@ -31,7 +31,7 @@ export { Busy, type HandedOver, Handover, HandoverRefused, NotMaster, replace } 
 /** Lets every state go on that is waiting because most of its voters have restarted. Each continues from the newest copy
  * that it can reach, or starts empty, and reports a loss. Run it on any member.
  *
- * @example Effect.andThen(confirmWithOperator, Handover.acceptLoss) */
+ * @example Effect.andThen(Effect.logWarning("accepting the loss"), Handover.acceptLoss) */
 export const acceptLoss: Effect.Effect<void, never, ClusterManager> = Effect.flatMap(
   RunningManager.get,
   ({ actor }) => actor.membership.leases?.acceptLoss ?? Effect.void

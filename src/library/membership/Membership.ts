@@ -312,14 +312,6 @@ const make = Effect.fnUntraced(function*(
   })
 })
 
-/** Only a stand-in for this service has no leases.
- * @internal */
-export const leases: Effect.Effect<Lease.Service, never, Membership> = Membership.use(({ leases }) =>
-  leases === undefined
-    ? Effect.die(new Error("a lease needs the Membership of Membership.layer"))
-    : Effect.succeed(leases)
-)
-
 const maxLeaveMs = ({ leaveTimeout }: Params): number => (maxTimeouts + 1) * leaveTimeout + 1000
 
 const merge = ({ ask, swim }: Shell.Shell): Service["merge"] =>

@@ -134,7 +134,9 @@ export const make = Effect.fnUntraced(
         if (holder.draft !== value) return Effect.fail(master.notMaster())
         const known = value.peek()
         return known === undefined ? Effect.andThen(value.decode(), onMaster(f)) : Effect.succeed(f(known.value))
-      }).pipe(Effect.mapError((error) => typeof error !== "string" && error._tag === "InDoubt" ? error : master.notMaster()))
+      }).pipe(
+        Effect.mapError((error) => typeof error !== "string" && error._tag === "InDoubt" ? error : master.notMaster())
+      )
     const modify = <B>(f: (value: A) => readonly [B, A]): Effect.Effect<B, InDoubt | NotMaster> =>
       onMaster((current) => {
         const [result, next] = f(current)

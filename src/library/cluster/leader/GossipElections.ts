@@ -12,8 +12,8 @@ import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../../actor/Background.ts"
 import { monotonicMillis } from "../../actor/MonotonicClock.ts"
-import type * as Lease from "../../membership/lease/Lease.ts"
-import { leases as Leases, Membership, type NameConflict, type TooLarge } from "../../membership/Membership.ts"
+import * as Lease from "../../membership/lease/Lease.ts"
+import { Membership, type NameConflict, type TooLarge } from "../../membership/Membership.ts"
 import { maxKeyBytes } from "../../swim/Message.ts"
 import * as TextHash from "../../swim/TextHash.ts"
 import * as Candidate from "./Candidate.ts"
@@ -57,7 +57,7 @@ export const make = Effect.fnUntraced(function*(options: {
   const openLease = Effect.fnUntraced(function*(election: Election) {
     if (!options.isLeased || election.isObserver) return
     const scope = yield* Scope.make()
-    const { open } = yield* Effect.provideService(Leases, Membership, membership)
+    const { open } = yield* Lease.of(membership)
     const onChange = (): void => void Queue.offerUnsafe(news, undefined)
     leases.set(election, { scope, lease: yield* Scope.provide(open(keyOf(election.name), { onChange }), scope) })
   })

@@ -5,7 +5,7 @@ import type * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../../actor/Background.ts"
 import * as Fence from "../../membership/lease/Fence.ts"
-import type * as Lease from "../../membership/lease/Lease.ts"
+import * as Lease from "../../membership/lease/Lease.ts"
 import * as Membership from "../../membership/Membership.ts"
 import type { ClusterActor } from "../ClusterActor.ts"
 import * as Shared from "./Shared.ts"
@@ -18,7 +18,7 @@ export interface MasterLease extends Lease.Handle {
 const make = Effect.fnUntraced(function*(actor: ClusterActor["Service"]) {
   const news = yield* PubSub.sliding<void>({ capacity: 1, replay: 1 })
   const onChange = (): void => void PubSub.publishUnsafe(news, undefined)
-  const lease = yield* (yield* Membership.leases).open(`master ${actor.tiers.itemKey}`, { onChange })
+  const lease = yield* (yield* Lease.of(actor.membership)).open(`master ${actor.tiers.itemKey}`, { onChange })
   onChange()
 
   yield* Background.fork(

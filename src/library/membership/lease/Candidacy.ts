@@ -226,7 +226,11 @@ export class Candidacy {
 
     const voters = Quorum.voters(situation)
     const answered = voters.filter((member) => this.#hasAnswered(member)).map(({ id }) => id)
-    if (Quorum.decide({ ...situation, mayFound: true }, (id) => answered.includes(id)) !== undefined) return undefined
+    // A member that has just joined may not have had time to answer.
+    const isExpected = (id: MemberId): boolean =>
+      answered.includes(id) ||
+      voters.some((member) => member.id === id && isActive(member.status) && !this.#isSilent(member))
+    if (Quorum.decide({ ...situation, mayFound: true }, isExpected) !== undefined) return undefined
 
     const lost = [...new Set(Quorum.lost(situation).map(({ id }) => id))]
     return { answered, missing: voters.filter(({ id }) => !answered.includes(id)), lost }

@@ -47,6 +47,12 @@ export interface Service {
   readonly retire: Effect.Effect<void>
 }
 
+/** Takes a `Membership`. Only a stand-in for that service has no leases. */
+export const of = ({ leases }: { readonly leases?: Service | undefined }): Effect.Effect<Service> =>
+  leases === undefined
+    ? Effect.die(new Error("a lease needs the Membership of Membership.layer"))
+    : Effect.succeed(leases)
+
 /** A seed that has restarted is found within this time. */
 const foundingMs = 3000
 /** How long a member that leaves waits for its work to stop, and then for the others to hear of it. */
