@@ -139,12 +139,17 @@ export class StaticSites {
   ): Promise<Site | undefined> {
     const { arrivedAt, manifest: { bundle, name } } = request
     const manifests = this.#options.dispatcher.functions.entries.get(name)?.function.manifests ?? []
+    // Every newer version has a say, so that a file stays withheld after a deploy drops both the file and its rule.
+    const successors = [live]
     for (const manifest of manifests.toSorted((a, b) => b.createdAt - a.createdAt)) {
       const origin = manifest.bundle !== bundle && originOf(manifest)
       // The catalog reports versions whose files are lost. They must not make the live version fail.
       const site = origin && await this.#files.open(origin, arrivedAt).catch(() => undefined)
-      if (site && site.files.has(path) && maySupply(site, { live, path }, request)) return site
-      if (site && site.origin.directory === undefined && Bundles.withdrawsEarlierFiles(site)) break
+      if (!site) continue
+      const judges = manifest.version === request.peer?.version ? [live] : successors
+      if (site.files.has(path) && judges.every((live) => maySupply(site, { live, path }, request))) return site
+      successors.push(site)
+      if (site.origin.directory === undefined && Bundles.withdrawsEarlierFiles(site)) break
     }
     return undefined
   }

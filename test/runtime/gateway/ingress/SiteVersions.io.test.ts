@@ -3,6 +3,7 @@ import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
 import type { Options } from "../../../../src/contract/options/Options.ts"
+import type { Publication } from "../../../../src/contract/Publication.ts"
 import * as Project from "../../../bundler/Project.ts"
 import * as Fakes from "../Fakes.ts"
 import * as Nodes from "../Nodes.ts"
@@ -15,6 +16,7 @@ interface Version {
   readonly files: ReadonlyArray<string>
   readonly redirects?: string
   readonly headers?: string
+  readonly publication?: Partial<Publication>
   readonly contents?: Record<string, string>
   /** Whether the site was deployed before 0.4.0. */
   readonly isOld?: boolean
@@ -23,15 +25,17 @@ interface Version {
 /** Serves versions of `web`. Each file contains its own path. The app requires a cookie and has only one page. */
 const start = async (versions: ReadonlyArray<Version>) => {
   const root = Fs.mkdtempSync(Path.join(temporary, "site-"))
-  const manifests = versions.map(({ contents, files, isOld, headers = "", options, redirects = "" }, at) => {
-    const id = String(at).repeat(64)
-    Project.write(Path.join(root, id), {
-      ...Object.fromEntries(files.map((path) => [path, path])),
-      ...contents,
-      ...isOld ? {} : { ".shoal-site.json": JSON.stringify({ redirects, headers }) }
-    })
-    return { ...Fakes.manifestOf("web"), version: id, bundle: id, createdAt: at, options }
-  })
+  const manifests = versions.map(
+    ({ contents, files, isOld, headers = "", options, publication, redirects = "" }, at) => {
+      const id = String(at).repeat(64)
+      Project.write(Path.join(root, id), {
+        ...Object.fromEntries(files.map((path) => [path, path])),
+        ...contents,
+        ...isOld ? {} : { ".shoal-site.json": JSON.stringify({ redirects, headers, ...publication }) }
+      })
+      return { ...Fakes.manifestOf("web"), version: id, bundle: id, createdAt: at, options }
+    }
+  )
   const nodes = await Nodes.start({
     functions: [],
     handler: ({ headers, url }, stream) =>
@@ -96,6 +100,21 @@ describe("static sites", () => {
     expect(await statuses()).toEqual([404, 200, 200])
     await web.goLive(1)
     expect(await statuses()).toEqual([404, 200, 404])
+  })
+
+  it.each([
+    [{ withheld: ["assets/admin.3f2a9c1d.js"] }, [404, 200]],
+    [{ rules: ["admin.*"] }, [404, 404]],
+    [{}, [200, 200]]
+  ])("keeps to what a version in between withheld: %j", async (publication, statuses) => {
+    const files = ["assets/admin.3f2a9c1d.js", "assets/app.1b2a9c1d.js"]
+    await using web = await start([
+      { options: site, files },
+      { options: site, files: ["assets/app.2b2a9c1d.js"], publication },
+      { options: site, files: ["assets/app.3b2a9c1d.js"] }
+    ])
+    expect(await Promise.all(files.map(async (path) => (await web.get(`/${path}`)).status))).toEqual(statuses)
+    expect((await web.get("/assets/app.2b2a9c1d.js")).status).toBe(200)
   })
 
   it("caches a file forever only if a bundler's output refers to it", async () => {
