@@ -11,11 +11,10 @@ import { displayPath, fileError, listPaths } from "../Diagnostic.ts"
 import * as PackedFile from "../PackedFile.ts"
 import * as Routing from "../Routing.ts"
 import type { PublicTree } from "./PublicTree.ts"
+import * as RedirectAliases from "./RedirectAliases.ts"
 
 const maxRulesBytes = 8 * 1024 * 1024
 const maxWarnings = 10
-/** Browsers give up after this many redirects. */
-const maxHops = 20
 
 /** Follows the redirects that start at a rule, and returns the paths that were visited if they never end. */
 const findLoop = (
@@ -25,7 +24,7 @@ const findLoop = (
 ): ReadonlyArray<string> | undefined => {
   const paths = [pattern.text.replace(/\*|(?<=\/):[a-z]\w*/gi, "example")]
   for (let path = paths[0]; path !== undefined; path = paths.at(-1)) {
-    if (paths.length > maxHops || paths.indexOf(path) < paths.length - 1) return paths
+    if (paths.length > RedirectAliases.maxHops || paths.indexOf(path) < paths.length - 1) return paths
     const url = SiteIndex.encodePath(path)
     const hasSlash = path.endsWith("/")
     if (isRouted(url) && site.settings?.redirects.match(path).some(([rule]) => rule.isForced) !== true) return undefined
@@ -219,7 +218,9 @@ export const checkRules = ({ isRouted, output, own, paths }: Content, { director
     const pattern = SiteRedirects.protectedBy(text)
     return pattern === undefined ? [] : [{ pattern, isIgnored: ignored.has(line) }]
   })
+  const aliases = RedirectAliases.find({ files, isRouted, settings, texts })
   const tests = [
+    (path: string) => aliases.uncovered.has(`/${path}`.normalize()),
     coversAny(guards.filter(({ isIgnored }) => isIgnored).map(({ pattern }) => pattern)),
     isPartlyRefused({ files, settings })
   ]
@@ -231,7 +232,7 @@ export const checkRules = ({ isRouted, output, own, paths }: Content, { director
         `${listPaths([...hidden].map((path) => Path.join(output, path)))}. To make them public, remove the rule`
     )
   }
-  return { texts, hidden, notices, guards: guards.map(({ pattern }) => pattern.text) }
+  return { texts: aliases.texts, hidden, notices, guards: guards.map(({ pattern }) => pattern.text) }
 }
 
 /** Packs the files of the directory `output`. Also returns warnings, as complete sentences. */

@@ -1,5 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
+import * as Result from "effect/Result"
 import * as Site from "../../../src/bundler/site/Site.ts"
+import * as SiteIndex from "../../../src/contract/SiteIndex.ts"
 import * as Project from "../Project.ts"
 
 const pack = (files: Readonly<Record<string, string | Uint8Array>>) =>
@@ -85,5 +87,57 @@ describe("packing a site", () => {
     for (const rules of ["/* /", "/docs /docs/ 301!", "/* /docs 302", "/a /a/"]) {
       assert.isEmpty(withRules(rules).notices, rules)
     }
+  })
+})
+
+describe("a forced redirect", () => {
+  const pages = ["index.html", "login.html", "staff.html", "staff.html.gz", "team.html", "team/index.html"]
+
+  /** Returns a function that follows redirects as a browser does, and names the file at which they end. */
+  const browse = (rules: string): (path: string) => string => {
+    const packed = Project.filesOf(pack({ ...Object.fromEntries(pages.map((path) => [path, ""])), _redirects: rules }))
+    const files = new Set(Object.keys(packed).map((path) => `/${path}`))
+    const settings = SiteIndex.parseSettings(JSON.parse(String(packed[SiteIndex.settingsFile])))
+    const visit = (path: string, hops = 0): string => {
+      if (hops > 20) return "loop"
+      const request = { path, url: path, hasSlash: path.endsWith("/"), acceptsHtml: true, spa: false }
+      const found = SiteIndex.resolve({ files, settings }, request)
+      if (found._tag === "AddSlash") return visit(`${path}/`, hops + 1)
+      if (found._tag === "Redirect") return visit(found.target, hops + 1)
+      return found._tag === "File" ? found.path : "missing"
+    }
+    return visit
+  }
+
+  it.each(["/staff /login 302!", "/staff.html /login 302!", "/:page.html /:page 301!\n/staff /login 302!"])(
+    "covers every URL of its file: %j",
+    (rules) => {
+      const visit = browse(rules)
+      for (const url of ["/staff", "/staff.html", "/staff.html.gz"]) assert.strictEqual(visit(url), "/login.html", url)
+      assert.strictEqual(visit("/team.html"), "/team.html")
+    }
+  )
+
+  it.each(["/staff.html /staff 301!", "/staff /staff.html 301!", "/staff /login 302"])(
+    "leaves the page public: %j",
+    (rules) => {
+      const visit = browse(rules)
+      for (const url of ["/staff", "/staff.html"]) assert.strictEqual(visit(url), "/staff.html", url)
+    }
+  )
+
+  it("never gains a loop by covering other URLs", () => {
+    const urls = ["/staff", "/staff.html", "/team", "/team/", "/team.html", "/team/index.html"]
+    const rules = urls.flatMap((from) => urls.filter((to) => to !== from).map((to) => `${from} ${to} 302!`))
+    const accepted = rules.flatMap((first) => rules.map((second) => `${first}\n${second}`)).flatMap((text) => {
+      const visit = Result.try(() => browse(text))
+      if (Result.isFailure(visit)) assert.include(String(visit.failure), "redirect loop")
+      return Result.isFailure(visit) ? [] : [{ text, visit: visit.success }]
+    })
+    assert.isAbove(accepted.length, 500)
+    assert.deepStrictEqual(
+      accepted.filter(({ visit }) => urls.some((url) => visit(url) === "loop")).map(({ text }) => text),
+      []
+    )
   })
 })
