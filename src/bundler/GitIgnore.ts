@@ -15,14 +15,20 @@ const loosen = (line: string): ReadonlyArray<string> => {
   return choices?.split(",").map((choice) => `${start}${choice}${end}`) ?? [rule]
 }
 
-const rulesIn = (folder: string, fileName: string): ReadonlyArray<Rules> => {
+/** Whether a line ignores a path by itself. */
+const ignoresAlone = (line: string, name: string): boolean =>
+  !name.startsWith("../") && ignore({ ignorecase: false, allowRelativePaths: true }).add(line).ignores(name)
+
+const rulesIn = (folder: string, fileName: string, spared: ReadonlyArray<string>): ReadonlyArray<Rules> => {
   const file = Path.join(folder, fileName)
   if (!FileTree.isFile(file)) return []
 
   // A comment in another encoding must not void the rules.
   const text = TextFile.decodeLossy(FileTree.read(file))
   const ignorecase = fileName !== ".gitignore"
-  const rules = ignore({ ignorecase }).add(text.normalize().split(/[\r\n]/).flatMap(loosen))
+  const names = spared.map((path) => FileTree.relativeTo(folder, path).normalize())
+  const lines = text.normalize().split(/[\r\n]/).flatMap(loosen)
+  const rules = ignore({ ignorecase }).add(lines.filter((line) => !names.some((name) => ignoresAlone(line, name))))
   const byDepth = new Map<number, typeof rules>()
   return [(path) => {
     const name = FileTree.relativeTo(folder, path).normalize()
@@ -38,15 +44,19 @@ const rulesIn = (folder: string, fileName: string): ReadonlyArray<Rules> => {
 }
 
 /** Returns a function that finds the outermost ignored path that is or contains `path`, below `root`. No file above
- * `top` is read. */
-export const make = (fileName = ".gitignore", top?: string): (path: string, root?: string) => string | undefined => {
+ * `top` is read, and no rule that would ignore one of the `spared` files applies at all. */
+export const make = (
+  fileName = ".gitignore",
+  top?: string,
+  spared: ReadonlyArray<string> = []
+): (path: string, root?: string) => string | undefined => {
   const isTop = (path: string): boolean =>
     path === top || Path.dirname(path) === path || existsSync(Path.join(path, ".git"))
   const rules = new Map<string, ReadonlyArray<Rules>>()
   const found = new Map<string, string | undefined>()
   const rulesFor = (folder: string): ReadonlyArray<Rules> => {
     const all = rules.get(folder) ??
-      [...isTop(folder) ? [] : rulesFor(Path.dirname(folder)), ...rulesIn(folder, fileName)]
+      [...isTop(folder) ? [] : rulesFor(Path.dirname(folder)), ...rulesIn(folder, fileName, spared)]
     rules.set(folder, all)
     return all
   }

@@ -1,4 +1,4 @@
-/** Finds the paths that a site's pages spell out, directly or through their scripts. Browsers also load files by
+/** Finds the paths that a site's pages spell out, directly or through their scripts and styles. Browsers also load files by
  * computed names, so a missing link never shows that a file is private. */
 import * as Path from "node:path/posix"
 import * as Querystring from "node:querystring"
@@ -30,7 +30,10 @@ const reference = /["'`]([^"'`<>\n$]{1,500})(?=(\$\{|["']\s*\+)|["'`])|(?<=\b(?:
 const importing = /\b(?:from|import)[\s(]*$/
 const executing = /(?:\bsrc\s*=|(?:Worker|importScripts|register|addModule)\((?:new URL\()?)\s*$/i
 const comment = /<!--[^]{0,10000}?-->|^[ \t]*\/\/.*/gm
+const styleUrl = /(?:\burl\(\s*["']?|@import\s*["'])(?!\w+:|\/\/|#)([^"'()\n]{1,500})/gi
 const scriptTag = /<script\s[^<>]{0,500}>/gi
+
+const isStyle = (path: string): boolean => /\.css$/i.test(path)
 
 const resolve = (directory: string, url: string): string =>
   Path.join("/", url.startsWith("/") ? "" : directory, Querystring.unescape(url.trim().replace(/[?#].*/, ""))).slice(1)
@@ -52,7 +55,8 @@ export const find = ({ paths, read }: Files, { isServer = () => false, rendered 
   const add = (path: string, base: string, isExecuted: boolean): void => {
     links.named.add(path)
     if (isExecuted) links.executed.add(path)
-    const isFollowed = ServerSource.isScript(path) && paths.has(path) && (isExecuted || !isServer(path))
+    const isFollowed = paths.has(path) &&
+      (isStyle(path) || (ServerSource.isScript(path) && (isExecuted || !isServer(path))))
     if (isFollowed && !queue.has(path)) queue.set(path, base)
   }
   const scan = (text: string, own: string, base: string): void => {
@@ -77,7 +81,11 @@ export const find = ({ paths, read }: Files, { isServer = () => false, rendered 
     const text = read(file).replace(comment, "")
     const declared = /<base\s+href=["']?([^"'\s>:]*\/)/i.exec(text)?.[1]
     const base = declared === undefined ? directory : resolve(directory, declared)
-    scan(text, ServerSource.isScript(file) ? Path.dirname(file) : base, base)
+    if (!ServerSource.isScript(file)) {
+      const from = isStyle(file) ? Path.dirname(file) : base
+      for (const [, url = ""] of text.matchAll(styleUrl)) add(resolve(from, url), base, false)
+    }
+    if (!isStyle(file)) scan(text, ServerSource.isScript(file) ? Path.dirname(file) : base, base)
   }
   return links
 }

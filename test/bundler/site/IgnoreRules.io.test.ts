@@ -38,7 +38,7 @@ it("publishes a tracked file, and withholds one that only the repository ignores
 })
 
 it.each([
-  { ".gitignore": "dist\n*.txt" },
+  { ".gitignore": "dist\n*.html\n/a.txt" },
   { ".gitignore": "dist/*\n!dist/.gitkeep" },
   { "dist/.gitignore": "*" }
 ])("publishes a build that is ignored as a whole: %j", async (rules) => {
@@ -46,6 +46,59 @@ it.each([
   expect(await published(directory)).toEqual(["a.txt", "index.html"])
   execFileSync("git", ["init", "-q"], { cwd: directory })
   expect(await published(directory)).toEqual(["a.txt", "index.html"])
+})
+
+it.each(["dist\n*.sql", "*.sql\n/dist/\n*.js", "dist/*\ndump.*"])(
+  "withholds what %j singles out in a build",
+  async (rules) => {
+    const files = {
+      "package.json": {},
+      "dist/index.html": "",
+      "dist/a.js": "",
+      "dist/dump.sql": "",
+      ".gitignore": rules
+    }
+    const directory = projects.write(files)
+    expect(await published(directory)).toEqual(["a.js", "index.html"])
+    execFileSync("git", ["init", "-q"], { cwd: directory })
+    expect(await published(`${directory}/dist`)).toEqual(["a.js", "index.html"])
+
+    Project.write(directory, { "function.json": JSON.stringify({ main: "dist", files: ["dist/dump.sql"] }) })
+    expect(await published(directory)).toContain("dump.sql")
+  }
+)
+
+it("withholds Jekyll's drafts, unless they are named", async () => {
+  const files = {
+    "index.html": "",
+    "_config.yml": "title: Shop",
+    "_drafts/a.md": "",
+    "_next/a.js": "",
+    "drafts/a.md": ""
+  }
+  expect(await published(projects.write(files))).toEqual(["_config.yml", "_next/a.js", "drafts/a.md", "index.html"])
+  expect(await published(projects.write({ ...files, "function.json": { files: ["_drafts"] } }))).toContain(
+    "_drafts/a.md"
+  )
+})
+
+it("stops if a style loads an ignored font, but not if it only mentions one", async () => {
+  const withStyle = (style: string) =>
+    projects.write({
+      "index.html": `<link rel="stylesheet" href="css/a.css">`,
+      "css/a.css": `@import "b.css";`,
+      "css/b.css": style,
+      "fonts/a.woff2": "",
+      ".gitignore": "*.woff2"
+    })
+  for (const url of ["../fonts/a.woff2", `"/fonts/a.woff2?v=1"`]) {
+    expect(await Projects.failure(published(withStyle(`@font-face { src: url(${url}) }`)))).toContain(
+      `"files": ["fonts/a.woff2"]`
+    )
+  }
+  expect(await published(withStyle("@font-face { src: url(https://cdn.test/fonts/a.woff2) }"))).not.toContain(
+    "fonts/a.woff2"
+  )
 })
 
 it("applies the rules inside a directory that is ignored itself", async () => {
