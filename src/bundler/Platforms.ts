@@ -5,6 +5,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as TextFile from "../os/text/TextFile.ts"
 import * as HandlerGuess from "./HandlerGuess.ts"
+import * as ApiDirectory from "./site/ApiDirectory.ts"
 
 export const ids = ["cloudflare", "serverless", "sam", "openfaas", "netlify", "vercel", "google"] as const
 export type Id = typeof ids[number]
@@ -163,12 +164,16 @@ const isIncidental = (directory: string, marker: string, { entry, isApp }: App):
 const isIndirect = ({ id, marker }: Found): boolean =>
   id === "cloudflare" && !/^(?:wrangler\.|functions\/)/.test(marker)
 
+const hasVercelFunctions = (directory: string, isApp: boolean): boolean =>
+  matches(Path.join(directory, "package.json"), vercelTools)
+    ? ApiDirectory.modulesIn(directory).length > 0
+    : !isApp && ApiDirectory.holdsFunctions(directory)
+
 /** Many servers keep their own modules in `api` or `functions`, so in an app, those need other evidence. */
 export const find = (directory: string, { entry, isApp }: App): ReadonlyArray<Found> =>
   ids.map((id) => describe(directory, id)).filter(({ id, marker }) =>
     marker === "api"
-      ? (!isApp || matches(Path.join(directory, "package.json"), vercelTools)) &&
-        Fs.globSync("api/**/*.{js,mjs,cjs,ts}", { cwd: directory }).length > 0
+      ? hasVercelFunctions(directory, isApp)
       : marker !== "" && !(isApp && id === "netlify" && marker.startsWith("functions")) &&
         !(id === "cloudflare" && isIncidental(directory, marker, { entry, isApp })) &&
         (marker !== ".vercelignore" || (!isApp && isPlainSite(directory))) &&
