@@ -81,11 +81,12 @@ const describeTree = (tree: FileTree.FileTree, assets: AssetPack.AssetPack) => {
 }
 
 export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: Options): Bundled => {
-  const candidates = PublicTree.make(output, project, options)
+  const owner = Frameworks.ownerOf({ output, project })
+  const candidates = PublicTree.make(output, project, { ...options, owner })
   const { tree } = candidates
   const paths = tree.list(output).map(({ path }) => path)
   const notices = candidates.check(paths)
-  Guards.check(candidates, { project: Frameworks.ownerOf({ output, project }), paths })
+  Guards.check(candidates, { project: owner, paths })
   const advice = "A static site runs none of that code. To run handlers beside it, declare their routes, as " +
     `\`shoal init\` does. To run a server, ${Frameworks.suggestCommand(output)}`
   const code = ServerCheck.check(candidates, { paths, isBuilt: output !== project }, advice)

@@ -23,7 +23,7 @@ const holdsBrowserCode = (path: string): boolean =>
     : browserCode.test(path)
 
 export const check = (
-  { base, omitted, output }: Pick<PublicTree.PublicTree, "base" | "omitted" | "output">,
+  { base, destination, omitted, output }: Pick<PublicTree.PublicTree, "base" | "destination" | "omitted" | "output">,
   { hasCode, paths }: Content
 ): void => {
   const ignored = omitted.filter(({ because }) => because === IgnoreRules.git).map(({ path }) => path)
@@ -41,7 +41,7 @@ export const check = (
     output,
     [
       `has files that Git ignores, but that its pages may load: ` +
-      `${listPaths(needed.map((path) => Path.join(output, path)))}. Add one of these to function.json:`,
+      `${listPaths(needed.map((path) => Path.join(output, path)))}. Add one of these to ${destination}:`,
       `  "files": ${JSON.stringify(names)}  to publish them`,
       `  "private": ${JSON.stringify(names.map(Publication.ruleFor))}  to withhold them`
     ].join("\n")

@@ -3,30 +3,50 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Publication from "../../contract/Publication.ts"
 import * as TextFile from "../../os/text/TextFile.ts"
+import * as ConfigText from "../ConfigText.ts"
 import { fileError, listPaths } from "../Diagnostic.ts"
 import * as FileTree from "../FileTree.ts"
 import * as Htaccess from "./Htaccess.ts"
 import * as PublicTree from "./PublicTree.ts"
+import * as ServerConfig from "./ServerConfig.ts"
 import * as SiteLinks from "./SiteLinks.ts"
 
-/** The files that run before a site's pages or restrict them, and the text that they must have to do so. */
-const guards: ReadonlyArray<readonly [glob: string, content?: RegExp]> = [
+type Test = (text: string, paths: ReadonlyArray<string>) => boolean
+
+const has = (pattern: RegExp): Test => (text) => pattern.test(text)
+
+/** Settings that cannot be parsed may hold anything. */
+const azureRestricts: Test = (text, paths) => {
+  try {
+    return ServerConfig.azureRestricts(ConfigText.parse("staticwebapp.config.json", text), paths)
+  } catch {
+    return true
+  }
+}
+
+/** The files that may run before a site's pages or restrict them, and a test for whether their text does. */
+const guards: ReadonlyArray<readonly [glob: string, restricts?: Test]> = [
   ["_worker.js"],
-  ["middleware.{js,mjs,ts}", /\bexport\s+default\b|\bexport\b.*\bmiddleware\b|\bmodule\.exports\s*=/],
+  ["middleware.{js,mjs,ts}", has(/\bexport\s+default\b|\bexport\b.*\bmiddleware\b|\bmodule\.exports\s*=/)],
   ["functions/**/_middleware.{js,ts}"],
   ["netlify/edge-functions/*"],
-  ["{staticwebapp.config,routes}.json", /"allowedRoles"\s*:\s*\[\s*"(?!anonymous")|"allowedIpRanges"/],
-  ["{web,Web}.config", /<deny\b|accessType="Deny"/i],
-  ["{nginx.conf,Caddyfile}", /^\s*(?:auth_basic(?!\s+off)|auth_request|basic_?auth|forward_auth)\s/m],
-  ["{AUTH,Staticfile.auth}", /^[^\s:]+:\S/]
+  ["staticwebapp.config.json", azureRestricts],
+  ["routes.json", has(/"allowedRoles"\s*:\s*\[\s*"(?!anonymous")|"allowedIpRanges"/)],
+  [
+    "{web,Web}.config",
+    has(/<deny\b|accessType="Deny"|<ipSecurity\b|type="AbortRequest"|statusCode="40[13]"\s+status/i)
+  ],
+  ["nginx.conf", ServerConfig.nginxRestricts],
+  ["Caddyfile", ServerConfig.caddyRestricts],
+  ["{AUTH,Staticfile.auth}", has(/^[^\s:]+:\S/)]
 ]
 
 const textOf = (file: string): string => FileTree.isFile(file) ? TextFile.decodeLossy(FileTree.read(file)) : ""
 
-const findIn = (cwd: string): ReadonlyArray<string> =>
-  guards.flatMap(([glob, content]) =>
+const findIn = (cwd: string, paths: ReadonlyArray<string>): ReadonlyArray<string> =>
+  guards.flatMap(([glob, restricts]) =>
     Fs.globSync(glob, { cwd, exclude: ["**/node_modules"] }).map((path) => Path.join(cwd, path))
-      .filter((file) => content?.test(textOf(file)) !== false)
+      .filter((file) => restricts?.(textOf(file), paths) !== false)
   )
 
 const findHtaccess = (output: string, paths: ReadonlyArray<string>): ReadonlyArray<string> => {
@@ -35,7 +55,7 @@ const findHtaccess = (output: string, paths: ReadonlyArray<string>): ReadonlyArr
     const file = Path.join(output, directory, ".htaccess")
     if (!FileTree.isFile(file)) return []
     const below = paths.filter((path) => path.startsWith(directory)).map((path) => path.slice(directory.length))
-    return Htaccess.protectsAny(textOf(file), below) ? file : []
+    return Htaccess.protectsAny(textOf(file), below, directory) ? file : []
   })
 }
 
@@ -49,11 +69,11 @@ export interface Content {
 
 /** The user accepts the loss of a check by listing its file under `private`, or by excluding it. */
 export const check = (candidates: PublicTree.PublicTree, { paths, project, running = [] }: Content): void => {
-  const { isNamed, isPrivate, output, ruleFor, tree } = candidates
+  const { destination, isNamed, isPrivate, output, ruleFor, tree } = candidates
   const isAccepted = (file: string): boolean =>
     isPrivate(file) || tree.isExcluded(file) || isNamed(FileTree.relativeTo(output, file)) ||
     running.some((module) => FileTree.isInside(file, module))
-  const found = [...new Set([...findIn(output), ...findIn(project), ...findHtaccess(output, paths)])]
+  const found = [...new Set([...findIn(output, paths), ...findIn(project, paths), ...findHtaccess(output, paths)])]
     .filter((file) => !isAccepted(file))
   if (found.length === 0 || paths.length === 0) return
 
@@ -64,6 +84,6 @@ export const check = (candidates: PublicTree.PublicTree, { paths, project, runni
     output,
     `would be public without the access checks that may be in ${listPaths(lost)}, which Shoal does not apply to ` +
       `static files. Serve the pages from a handler that makes the check; \`shoal init\` sets that up for Cloudflare. ` +
-      `To publish them without it, add "private": ${JSON.stringify(lost.map(ruleFor))} to function.json`
+      `To publish them without it, add "private": ${JSON.stringify(lost.map(ruleFor))} to ${destination}`
   )
 }

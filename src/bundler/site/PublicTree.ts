@@ -2,7 +2,6 @@
 import * as Path from "node:path"
 import * as Publication from "../../contract/Publication.ts"
 import * as TextFile from "../../os/text/TextFile.ts"
-import type { Options } from "../Bundled.ts"
 import * as FileTree from "../FileTree.ts"
 import type { Decision } from "./Decisions.ts"
 import * as ServerSource from "./ServerSource.ts"
@@ -21,7 +20,7 @@ export interface PublicTree extends Omit<Visibility.Visibility, "omits" | "rules
 }
 
 /** Symlinks in `output` must stay inside `boundary`. */
-export const make = (output: string, boundary: string, options: Options): PublicTree => {
+export const make = (output: string, boundary: string, options: Visibility.Options): PublicTree => {
   const { envFiles = [], excluded = [], neighbors } = options
   const { omits, rules, ...lists } = Visibility.make(output, options)
   const makeTree = () =>

@@ -4,12 +4,19 @@ import { hash } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as Publication from "../../contract/Publication.ts"
-import type { Options } from "../Bundled.ts"
+import type * as Bundled from "../Bundled.ts"
 import { fileError, listPaths } from "../Diagnostic.ts"
 import * as FileTree from "../FileTree.ts"
 import * as Neighbors from "../Neighbors.ts"
 import type { Decision } from "./Decisions.ts"
 import * as IgnoreRules from "./IgnoreRules.ts"
+import * as ServerConfig from "./ServerConfig.ts"
+import * as SettingsHint from "./SettingsHint.ts"
+
+export interface Options extends Bundled.Options {
+  /** The project that builds the published directory. */
+  readonly owner?: string
+}
 
 /** Paths are relative to the published directory. */
 export interface Visibility {
@@ -27,6 +34,8 @@ export interface Visibility {
   readonly rules: ReadonlyArray<string>
   /** The published directory as the lists spell it. It is empty, or ends with a slash. */
   readonly base: string
+  /** Names the `function.json` that takes a suggested setting. */
+  readonly destination: string
   /** Returns warnings. Throws if a misspelled rule would leave one of the paths public. */
   readonly check: (published: ReadonlyArray<string>) => ReadonlyArray<string>
 }
@@ -96,7 +105,12 @@ const rulesOf = ({ directory = "", excluded = [], visibility }: Options): Readon
 }
 
 export const make = (output: string, options: Options): Visibility => {
-  const { directory = output, files = [], visibility } = options
+  const { directory: deployed = output, files = [], owner = deployed, visibility } = options
+  // Existing lists are relative to the deployed directory, so a suggestion must be too.
+  const { destination, home: directory } = SettingsHint.make({
+    directory: deployed,
+    owner: visibility === undefined ? owner : deployed
+  })
   const globs = visibility?.public?.map((glob) => Path.posix.join(".", glob).normalize())
   const lines = visibility?.private?.map((line) => line.normalize().replace(/^\.\//, "/")) ?? []
   const rules = ignore().add(lines)
@@ -123,7 +137,7 @@ export const make = (output: string, options: Options): Visibility => {
   }
 
   const functions = new Set(
-    Neighbors.below(output, directory, options.neighbors).map((path) => FileTree.relativeTo(output, path))
+    Neighbors.below(output, deployed, options.neighbors).map((path) => FileTree.relativeTo(output, path))
   )
   const isOthers = (path: string): boolean =>
     functions.size > 0 && Publication.ancestorsOf(path).some((each) => functions.has(each)) &&
@@ -151,6 +165,7 @@ export const make = (output: string, options: Options): Visibility => {
 
     const name = nameOf(path) + (isDirectory ? "/" : "")
     if (globs?.some((glob) => matches(glob, name)) === false) return { path, rule: "unlisted" }
+    if (ServerConfig.fileName.test(path) && !isNamed(path)) return { path, rule: "tool" }
     const because = whoIgnores(path, name) ?? originalsOf(Path.join(output, path)).values()
       .map((real) => FileTree.relativeTo(output, real))
       .map((real) => isNamed(path) ? undefined : whoIgnores(real, nameOf(real) + (isDirectory ? "/" : "")))
@@ -185,6 +200,7 @@ export const make = (output: string, options: Options): Visibility => {
     omits,
     omitted,
     base,
+    destination,
     check,
     isNamed,
     hasList: globs !== undefined,

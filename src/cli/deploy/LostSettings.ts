@@ -10,6 +10,7 @@ import * as Frameworks from "../../bundler/Frameworks.ts"
 import * as Packages from "../../bundler/Packages.ts"
 import * as Platforms from "../../bundler/Platforms.ts"
 import * as Routing from "../../bundler/Routing.ts"
+import * as SettingsHint from "../../bundler/site/SettingsHint.ts"
 import { quote } from "../../contract/Scripts.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import { CommandError } from "../Failure.ts"
@@ -30,11 +31,16 @@ const projectOf = ({ options, path }: Source, { runtime }: Losses.Deploy["bundle
   return site === undefined ? own : Frameworks.ownerOf(site)
 }
 
-const describe = (project: string, { id, marker }: Platforms.Found, reasons: ReadonlyArray<string>): string => {
+const describe = (
+  project: string,
+  destination: string,
+  { id, marker }: Platforms.Found,
+  reasons: ReadonlyArray<string>
+): string => {
   const directory = quote(displayPath(project))
   const waiver = id === "google"
     ? ""
-    : ` To deploy without them, add "!${marker}" to "files" in that directory's function.json, and deploy the directory.`
+    : ` To deploy without them, add "!${marker}" to "files" in ${destination}.`
   return [
     `this deploy would lose settings in ${displayPath(Path.join(project, marker))}:`,
     ...reasons.slice(0, maxReasons).map((reason) => `  ${reason}`),
@@ -54,12 +60,15 @@ const find = (source: Source, bundled: Losses.Deploy["bundled"]): Promise<Readon
 
   const isFile = options.directory === undefined && FileTree.isFile(path)
   const deploy = { project, bundled, variables, isFile, options: { ...options, excluded: excluded ?? [] } }
+  const destination = bundled.runtime === "static"
+    ? SettingsHint.make({ directory: Fs.realpathSync(options.directory ?? path), owner: project }).destination
+    : `${displayPath(Path.join(project, "function.json"))}, and deploy that directory`
   return import("../init/Losses.ts")
     .then((Losses) => Promise.all(platforms.map((platform) => Losses.find(deploy, platform))))
     .then((losses) =>
       platforms.flatMap((platform, at) => {
         const reasons = losses[at] ?? []
-        return reasons.length === 0 ? [] : describe(project, platform, reasons)
+        return reasons.length === 0 ? [] : describe(project, destination, platform, reasons)
       })
     )
 }
