@@ -1,4 +1,4 @@
-/** Decides whether a directory that holds server code can be published.
+/** Decides whether a directory that holds server code or a database can be published.
  *
  * Nothing shows which data a program keeps private, so no file is published or withheld on a guess. If any is in doubt,
  * the deploy stops, and the user lists the public files. */
@@ -43,6 +43,9 @@ const word = /[\p{L}\p{N}_.-]+/gu
 
 const originalOf = (path: string): string => path.replace(copySuffix, "")
 
+/** Windows leaves `Thumbs.db` in directories of images. */
+const isDatabase = (path: string): boolean => database.test(originalOf(path)) && Path.basename(path) !== "Thumbs.db"
+
 /** Lists the scripts among `paths`, and the files that they import. */
 const importsOf = (output: string, paths: ReadonlyArray<string>): ReadonlyArray<string> =>
   Code.reachedFrom(paths.filter(ServerSource.isScript).map((path) => Path.join(output, path)))
@@ -77,7 +80,8 @@ export const review = (candidates: PublicTree.PublicTree, content: Content): Rev
   const own = new Set([...handlers, ...imports.filter((path) => !isNamed(path))]).intersection(files.paths)
   const kinds = ServerFiles.find(files, isBuilt)
   const suspects = [...new Set([...own, ...kinds.keys().filter((path) => !isNamed(path))])]
-  if (suspects.length === 0) return { withheld: decisions }
+  const databases = paths.filter((path) => isDatabase(path) && !isNamed(path))
+  if (suspects.length === 0 && databases.length === 0) return { withheld: decisions }
 
   const links = SiteLinks.find({ ...files, paths: new Set(paths) }, {
     isServer: (path) => kinds.has(path) || own.has(path),
@@ -87,7 +91,8 @@ export const review = (candidates: PublicTree.PublicTree, content: Content): Rev
     kinds.get(path) !== "server" && !handlers.includes(path) &&
     (ServerSource.isScript(path) || kinds.has(path) ? links.executed : links.named).has(path)
   const servers = suspects.filter((path) => own.has(path) || !isLoaded(path))
-  if (servers.length === 0) return { withheld: decisions }
+  const stray = databases.filter((path) => !isLoaded(path))
+  if (servers.length === 0 && stray.length === 0) return { withheld: decisions }
 
   const isKnown = (path: string): boolean => own.has(path) && !isLoaded(path)
   for (const path of paths) {
@@ -99,7 +104,7 @@ export const review = (candidates: PublicTree.PublicTree, content: Content): Rev
   const withheld = new Set(decisions.map(({ path }) => path))
   const remaining = paths.filter((path) => !withheld.has(path))
 
-  const used = new Set([...servers, ...findUsed(output, files, servers)].filter((path) => !isLoaded(path)))
+  const used = new Set([...servers, ...stray, ...findUsed(output, files, servers)].filter((path) => !isLoaded(path)))
   const isUsed = (path: string): boolean => !isNamed(path) && (used.has(path) || used.has(originalOf(path)))
   const isVouchedFor = (path: string): boolean =>
     isNamed(path) || (!own.has(path) && (hasList || isBuilt || SiteLinks.isWebAsset(path) || links.named.has(path)))
@@ -110,7 +115,8 @@ export const review = (candidates: PublicTree.PublicTree, content: Content): Rev
   const barred = new Set([...withheld, ...remaining.filter(isUsed), ...shared, ...hasList ? unlisted : []])
   const list = PublicList.suggest({ paths: remaining.filter((path) => !shared.includes(path)), barred, links, base })
   const entries = [...list.entries, ...shared.map((path) => base + path)].sort()
-  return { withheld: decisions, doubt: { entries, omitted: list.omitted, servers: servers.sort() } }
+  const evidence = servers.length > 0 ? servers.sort() : stray
+  return { withheld: decisions, doubt: { entries, omitted: list.omitted, servers: evidence } }
 }
 
 /** Returns the files to withhold. Throws if the user has to list the public files. */
@@ -121,12 +127,15 @@ export const check = (candidates: PublicTree.PublicTree, content: Content, advic
   const omitted = doubt.omitted.length === 0 ? [] : [
     `That leaves out ${abridge(doubt.omitted, Publication.maxListed)}. If visitors need one, add its exact path.`
   ]
+  const isData = doubt.servers.every(isDatabase)
   const lines = [
-    `has server code, so some of its files may be private: ${abridge(doubt.servers, 5)}. ` +
-    `Check this list of the public files, and put it in function.json:`,
+    `has ${isData ? "a database" : "server code"}, so some of its files may be private: ${
+      abridge(doubt.servers, 5)
+    }. ` +
+    `Check this list of the public files, and put it in ${candidates.destination}:`,
     `  "public": ${JSON.stringify(doubt.entries)}`,
     ...omitted,
-    ...advice === "" ? [] : [advice]
+    ...advice === "" || isData ? [] : [advice]
   ]
   throw fileError(candidates.output, lines.join("\n"))
 }

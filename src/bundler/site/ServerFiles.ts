@@ -2,7 +2,7 @@
 import * as Path from "node:path/posix"
 import * as ConfigText from "../ConfigText.ts"
 import * as ServerSource from "./ServerSource.ts"
-import type { Files } from "./SiteLinks.ts"
+import { type Files, isWebAsset } from "./SiteLinks.ts"
 
 /** Paths that hosting platforms reserve for server code. */
 const reserved =
@@ -10,25 +10,40 @@ const reserved =
 /** Directories that hold functions in some sites, and browser scripts or documentation in others. */
 const functionDirectory = /^(?:api|functions)\//
 
+/** Pages and programs that only a server runs, whatever they contain. */
+const serverPage = /\.(?:as[phmc]x|asp|asax|cshtml|vbhtml|jsp[xf]?|cf[mc]|f?cgi|psgi|wsgi)$|(?:^|\/)cgi-bin\/./i
+/** The suffixes that editors and backups add to a file's name. */
+const copySuffix = /(?<=\.\w+)(?:[._-](?:bak|backup|old|orig|save|swp|tmp|copy|dist|\d+)|~)+$/i
+
 /** A `suspect` is browser code after all if a page runs it. */
 export type Kind = "server" | "suspect"
 
-const classify = ({ paths, read }: Files, path: string, isBuilt: boolean): Kind | undefined => {
+/** A copy is judged by the name of its original. */
+const classify = (files: Files, file: string, isBuilt: boolean): Kind | undefined => {
+  const path = file.replace(copySuffix, "")
+  if (serverPage.test(path) && !isWebAsset(path)) return "server"
   if (reserved.test(path)) return "server"
-  if (/\.(?:php\d?|phtml|inc)$/i.test(path)) return /<\?(?:php|=|\s)/i.test(read(path)) ? "server" : undefined
+  if (/\.(?:php\d?|phtml|inc)(?:[^a-z/][^/]*)?$/i.test(path) && !isWebAsset(path) && !ServerSource.isScript(path)) {
+    return /<\?(?:php|=|\s)/i.test(files.read(file)) ? "server" : undefined
+  }
+  if (/\.p[lm]$/.test(path)) {
+    return /^\s*use (?:CGI|DBI|Mojo|Dancer|Plack)/m.test(files.read(file))
+      ? "server"
+      : undefined
+  }
   if (/\.(?:py|go|rb)$/.test(path)) {
-    const text = read(path)
+    const text = files.read(file)
     const isHandler = /^(?:def (?:lambda_)?handler\(|Handler =)/m.test(text)
     return isHandler || ServerSource.resemblesServer(text) ? "server" : undefined
   }
   if (!ServerSource.isScript(path)) return undefined
 
-  const text = read(path)
+  const text = files.read(file)
   const isTop = !isBuilt && !path.includes("/")
   if (ServerSource.isServerScript(text, path)) return isTop && ServerSource.startsServer(text) ? "server" : "suspect"
   if (isBuilt) return undefined
   if (functionDirectory.test(path)) {
-    const isDeclared = path.startsWith("api/") && paths.has("vercel.json") && ServerSource.hasExports(text, path)
+    const isDeclared = path.startsWith("api/") && files.paths.has("vercel.json") && ServerSource.hasExports(text, path)
     return isDeclared || ServerSource.mentionsRequests(text, path) ? "suspect" : undefined
   }
   return /^middleware\.m?[jt]s$/.test(path) || (isTop && ServerSource.resemblesServer(text)) ? "suspect" : undefined

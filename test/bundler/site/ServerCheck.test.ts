@@ -55,6 +55,11 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "config.yml": ""
   }],
   ["nested PHP", { "index.html": `<form action="mail/send.php">` }, { "mail/send.php": "<p><?php mail() ?>" }],
+  ["a backup of PHP", {}, { "wp-config.php.bak": "<?php $key = 1;", "db.php~": "<?php $key = 1;" }],
+  ["ASP.NET", {}, { "login.aspx": "<%@ Page %>" }],
+  ["JSP", {}, { "shop/login.jsp": "<% login(); %>" }],
+  ["CGI", {}, { "cgi-bin/mail.pl": "#!/usr/bin/perl" }],
+  ["a database", {}, { "data.sqlite": "", "data.sqlite-wal": "" }],
   ["templates", {
     "index.html":
       "<script>fetch(`${base}config.json`, `${base}/data/places.db?v=1`, `settings-${language}.json`)</script>",
@@ -286,6 +291,15 @@ it.live.each<Files>([
     "sw.js": listener,
     "data.json": ""
   },
+  {
+    "index.html": `<script>fetch("places.sqlite")</script>`,
+    "places.sqlite": "",
+    "img/Thumbs.db": "",
+    "login.aspx.html": "",
+    "guide.php.html": "<?php echo 1;",
+    "family.pl": "parent(a, b).",
+    "notes.txt.bak": ""
+  },
   { "index.html": "", "api/index.html": "", "api/search.js": `var index = [\`${purge}\n${handler}\`]` }
 ])("publishes browser scripts that resemble server code: %#", (files) =>
   Effect.gen(function*() {
@@ -299,4 +313,12 @@ it.live("publishes a build whole, beside the server code of its project", () =>
       "index.html",
       "search.json"
     ])
+  }).pipe(Effect.scoped))
+
+it.live("stops for a database in a build that no page loads", () =>
+  Effect.gen(function*() {
+    const directory = yield* Project.of({ "package.json": "{}", "dist/index.html": "", "dist/data.sqlite": "" })
+    const { message } = yield* Effect.flip(Bundler.bundle(directory))
+    assert.include(message, "has a database")
+    assert.deepStrictEqual(listIn(message), ["dist/*.html"])
   }).pipe(Effect.scoped))
