@@ -1,4 +1,5 @@
 import { afterAll, describe, expect, it } from "@effect/vitest"
+import * as Project from "../../bundler/Project.ts"
 import * as Projects from "./Projects.ts"
 
 const projects = Projects.make()
@@ -23,12 +24,49 @@ describe("A site's access check", () => {
     ["admin/.htaccess", "\ufeffAuthType Basic\r\nRequire valid-user\r\n"],
     [".htaccess", `<Files "*.html">\nDeny from all\n</Files>`],
     [".htaccess", "RewriteRule ^admin/ - [F,L]"],
+    [".htaccess", "Redirect 403 /admin"],
+    [".htaccess", "RewriteCond %{REMOTE_ADDR} !^192\\.0\\.2\\.\nRewriteRule ^admin - [F]"],
+    [".htaccess", "RewriteCond %{REQUEST_URI} ^/admin\nRewriteRule .* - [F]"],
+    [".htaccess", "RewriteCond %{HTTP_COOKIE} !user=\nRewriteRule ^admin/ /index.html [R,L]"],
+    [".htaccess", "Order allow,deny"],
+    ["nginx.conf", "server { location /admin { allow 192.0.2.0/24; deny all; } }"],
+    ["nginx.conf", "server {\n  location /admin {\n    return 404;\n  }\n}"],
+    ["Caddyfile", "shop.test {\n  respond /admin/* 403\n  file_server\n}"],
+    ["Caddyfile", ":80 {\n  @blocked {\n    path /admin/*\n  }\n  handle @blocked {\n    respond 403\n  }\n}"],
+    ["staticwebapp.config.json", `{ "routes": [{ "route": "/admin/*", "statusCode": 401 }] }`],
+    ["staticwebapp.config.json", `{ "routes": [{ "route": "/admin*", "statusCode": 404 }] }`],
+    ["staticwebapp.config.json", "{"],
     ["staticwebapp.config.json", `{ "routes": [{ "route": "/admin/*", "allowedRoles": ["admin"] }] }`]
   ])("in %s stops the deploy, until that file is private", async (path, text) => {
     const message = await outcome({ ...pages, [path]: text })
     expect(message).toContain(`"private": ["/${path}"]`)
     const accepted = projects.write({ ...pages, [path]: text, "function.json": { private: [`/${path}`] } })
     expect((await projects.bundle(accepted)).plan?.public?.files).toEqual(["admin/index.html", "index.html"])
+  })
+
+  it.each([
+    [
+      ".htaccess",
+      "Options -Indexes\nErrorDocument 404 /404.html\nOrder allow,deny\nAllow from all\nRedirect 301 /old /admin/"
+    ],
+    [".htaccess", "<Files .htaccess>\nOrder allow,deny\nDeny from all\n</Files>\n# Deny from all"],
+    [".htaccess", "<LimitExcept GET HEAD>\nRequire all denied\n</LimitExcept>"],
+    [
+      ".htaccess",
+      "RewriteEngine On\nRewriteCond %{HTTPS} off\nRewriteRule ^ https://%{HTTP_HOST}%{REQUEST_URI} [R=301,L]"
+    ],
+    [
+      ".htaccess",
+      "<IfModule mod_rewrite.c>\nRewriteCond %{REQUEST_FILENAME} !-f\nRewriteRule . /index.html [L]\n</IfModule>"
+    ],
+    [".htaccess", "RewriteCond %{HTTP_USER_AGENT} badbot [NC]\nRewriteRule .* - [F]"],
+    ["nginx.conf", "server { listen 80; root /srv; location / { try_files $uri /index.html; } } # deny all;"],
+    ["nginx.conf", "server { location ~ /\\. { deny all; } location /api { proxy_pass http://api; } }"],
+    ["Caddyfile", "shop.test {\n  root * /srv\n  encode gzip\n  reverse_proxy /api/* api:80\n  file_server\n}"],
+    ["staticwebapp.config.json", `{ "navigationFallback": {}, "routes": [{ "route": "/old", "statusCode": 404 }] }`]
+  ])("is not in this %s, which is not published either: %j", async (path, text) => {
+    const { plan } = await projects.bundle(projects.write({ ...pages, [path]: text }))
+    expect(plan?.public?.files).toEqual(["admin/index.html", "index.html"])
   })
 
   it.each(["", "/dist"])("beside its build stops the deploy of %j", async (path) => {
@@ -82,6 +120,63 @@ it.each<[Projects.Files, string]>([
   ]
 ])("stops a deploy that would lose the settings of %j", async (files, reason) => {
   expect(await outcome(files)).toContain(reason)
+})
+
+describe.each(["", "/dist"])("The remedy for a deploy of %j", (path) => {
+  it.each<Projects.Files>([
+    { "middleware.js": middleware },
+    { "dist/admin/.htaccess": "Require valid-user" },
+    { "vercel.json": { routes: [{ src: "/admin/(.*)", status: 403 }] } },
+    { "dist/mail.php": "<?php mail();" },
+    { "dist/index.html": `<a href="a.zip">`, "dist/a.zip": "", ".gitignore": "dist\n*.zip" }
+  ])("works from outside the build: %j", async (files) => {
+    const directory = projects.write({ ...build, ...files })
+    const message = await Projects.failure(projects.bundle(directory + path))
+    expect(message).toContain(`${directory}/function.json`)
+    expect(message.includes(`"main": "dist" there, and run \`shoal deploy ${directory}\``)).toBe(path !== "")
+
+    const setting = /"(?:private|public|files)": \[.*?\]/.exec(message)?.[0] ?? `"files": [${/"!.*?"/.exec(message)}]`
+    Project.write(directory, { "function.json": `{ ${path === "" ? "" : `"main": "dist",`} ${setting} }` })
+    expect((await projects.bundle(directory)).plan?.public?.files).toContain("admin/index.html")
+  })
+})
+
+it("names the function.json that a site already has", async () => {
+  const directory = projects.write({ ...build, "middleware.js": middleware, "dist/function.json": {} })
+  const message = await Projects.failure(projects.bundle(`${directory}/dist`))
+  expect(message.split(" to ").at(-1)).toBe(`${directory}/dist/function.json`)
+})
+
+it.each(["vercel.json", "firebase.json", "wrangler.json", "package.json", "function.json"])(
+  "names a malformed %s",
+  async (name) => {
+    expect(await outcome({ ...pages, [name]: "{ a" })).toMatch(
+      new RegExp(`/${name}(?: cannot be parsed| is not valid|:1:)`)
+    )
+  }
+)
+
+describe("A site's api directory", () => {
+  it.each<Record<string, string>>([
+    { "index.html": `<script src="api/client.js"></script>`, "api/client.js": "window.load = () => fetch('/a')" },
+    {
+      "index.html": `<script type="module" src="api/client.js"></script>`,
+      "api/client.js": "export default { load() {} }"
+    },
+    { "index.html": "", "api/index.html": "", "api/search.js": `var index = ["export default function"]` }
+  ])("is published if it has browser scripts or documentation: %j", async (files) => {
+    expect((await projects.bundle(projects.write(files))).plan?.public?.files).toEqual(Object.keys(files).sort())
+  })
+
+  it.each<Projects.Files>([
+    { "index.html": "", "api/a.js": "export default wrap(1)" },
+    {
+      "index.html": `<script src="api/a.js"></script>`,
+      "api/a.js": "export default (req, res) => res.send(process.env.KEY)"
+    }
+  ])("stops the deploy if it has functions: %j", async (files) => {
+    expect(await outcome(files)).toContain("api/a.js")
+  })
 })
 
 it("stops only the deploy of a file that the platform restricts", async () => {
