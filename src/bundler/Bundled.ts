@@ -2,6 +2,7 @@
 import type { Launch } from "../contract/Launch.ts"
 import type { Options as FunctionOptions } from "../contract/options/Options.ts"
 import type * as AssetPack from "./AssetPack.ts"
+import type { CopyFiles } from "./CopyFiles.ts"
 import type { Problem } from "./Diagnostic.ts"
 import type { Neighbors } from "./Neighbors.ts"
 import type { Procfile } from "./Procfile.ts"
@@ -68,6 +69,8 @@ export interface Options {
   readonly files?: ReadonlyArray<string>
   /** The env files that `function.json` names. They are never part of a static site. */
   readonly envFiles?: ReadonlyArray<string>
+  /** Set for a preview, an environment and `shoal dev`. */
+  readonly copy?: CopyFiles | undefined
   /** The function's project. `privateFiles` lacks the env files that this deploy applies, and the function's own
    * files for other platforms. */
   readonly neighbors?: Neighbors | undefined

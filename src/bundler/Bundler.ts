@@ -11,6 +11,7 @@ import { maxBundleBytes } from "../contract/Manifest.ts"
 import * as AssetPack from "./AssetPack.ts"
 import type { Bundled, Options } from "./Bundled.ts"
 import { Compiler } from "./Compiler.ts"
+import * as CopyFiles from "./CopyFiles.ts"
 import * as Declarations from "./Declarations.ts"
 import { BundleError, fileError, format, isUnresolved, type Problem, toBundleError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
@@ -237,6 +238,7 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
     ...settings,
     directory: folder === undefined ? undefined : realPath(folder),
     envFiles: settings.envFiles?.map(realPath) ?? [],
+    copy: settings.copy && { ...settings.copy, own: settings.copy.own.map(realPath) },
     staticDirectory: settings.staticDirectory && realPath(settings.staticDirectory),
     files: settings.files?.map(inRealDirectory) ?? [],
     excluded: settings.excluded?.map(inRealDirectory) ?? []
@@ -325,13 +327,17 @@ export const bundle = Effect.fn("Bundler.bundle")((
   options: Options = {}
 ): Effect.Effect<Bundled, BundleError> =>
   Effect.tryPromise({
-    try: () =>
-      options.workerd !== undefined ?
+    try: async () => {
+      const { copy, workerd } = options
+      const bundled = await (workerd !== undefined ?
         make(path, options) :
         make(path, options).then((bundled) => withDeclarations(bundled, path, options), (cause: unknown) => {
           const { problems } = toBundleError(path, cause)
           throw new BundleError({ problems: [...problems, ...platformProblems(path, options)] })
-        }),
+        }))
+      if (copy !== undefined) CopyFiles.checkImports({ ...copy, own: copy.own.map(realPath) }, bundled.inputs ?? [])
+      return bundled
+    },
     catch: (cause) => toBundleError(path, cause)
   })
 )

@@ -11,7 +11,11 @@ import { displayPath, fileError } from "./Diagnostic.ts"
 import * as Packages from "./Packages.ts"
 import type * as PackedFile from "./PackedFile.ts"
 
+/** Says what becomes of a file whose content must not be deployed. */
+export type Classify = (file: string) => "emptied" | "omitted" | undefined
+
 export interface Options {
+  readonly classify?: Classify | undefined
   /** Whether to copy the targets of symlinks. Otherwise, the links themselves are recorded. */
   readonly copiesLinks: boolean
   /** Globs of files to leave out. */
@@ -91,7 +95,7 @@ const targetOf = (link: string, isAllowed: (target: string) => boolean): string 
 
 /** Returns a test for an absolute path or glob. The directories that exist at its start are literal, because a project's
  * own path may contain brackets. */
-const toExclusion = (glob: string): (path: string) => boolean => {
+export const toMatcher = (glob: string): (path: string) => boolean => {
   const base = Packages.ancestors(Path.dirname(glob)).find(isDirectory) ?? ""
   const pattern = glob.slice(base.length)
   // Globs are slow, so test their literal ends first.
@@ -110,6 +114,8 @@ export class FileTree {
   readonly directories = new Set<string>()
   /** Files that were left out because they appear to hold credentials. */
   readonly withheld = new Set<string>()
+  /** The files that `classify` emptied or omitted. */
+  readonly foreign = new Set<string>()
   /** Paths that were left out because they are too large, or because of a symlink that cannot be deployed. */
   readonly unshipped = new Set<string>()
   /** The real paths of files with other functions' variables. Like credentials, they are added only by name. */
@@ -125,7 +131,7 @@ export class FileTree {
   constructor(options: Options) {
     this.#options = options
     this.privateFiles = new Set(options.privateFiles)
-    this.#exclusions = options.excluded.map(toExclusion)
+    this.#exclusions = options.excluded.map(toMatcher)
   }
 
   /** The local files that the tree copies. */
@@ -144,6 +150,12 @@ export class FileTree {
 
   add(path: string, source: string | Uint8Array = path): void {
     if (this.#sources.has(path) || (typeof source === "string" && this.isExcluded(source))) return
+    const treatment = typeof source === "string" ? this.#options.classify?.(source) : undefined
+    if (treatment !== undefined) {
+      this.foreign.add(String(source))
+      return treatment === "emptied" ? this.add(path, new Uint8Array()) : undefined
+    }
+
     const content = typeof source === "string" ? { source, stats: Fs.statSync(source) } : source
     this.#bytes += "source" in content ? content.stats.size : content.length
     if (this.#bytes > AssetIndex.maxBytes || this.#sources.size >= AssetIndex.maxFiles) {
@@ -218,7 +230,7 @@ export class FileTree {
   #visit(from: string, to: string, options: DirectoryOptions, parents: ReadonlyArray<string>): void {
     if (this.isExcluded(from)) return
     const stats = Fs.lstatSync(from)
-    if (stats.isFile()) return this.add(to, from)
+    if (stats.isFile() || this.#options.classify?.(from) !== undefined) return this.add(to, from)
     if (stats.isSymbolicLink()) {
       const visit = (): void => this.#visitLink(from, to, options, parents)
       if (options.skipsBadLinks !== true) visit()

@@ -9,6 +9,7 @@ import * as SiteIndex from "../contract/SiteIndex.ts"
 import * as AssetPack from "./AssetPack.ts"
 import type { Bundled, Generated, Options } from "./Bundled.ts"
 import type { Compiler } from "./Compiler.ts"
+import * as CopyFiles from "./CopyFiles.ts"
 import { Dependencies } from "./Dependencies.ts"
 import { type BundleError, displayPath, fileError, listPaths } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
@@ -40,11 +41,12 @@ const workerDirectory = ", or pass --runtime worker to use the node's working di
 
 /** Creates a file tree that initially contains the files that the user listed. */
 const makeTree = (
-  { excluded = [], files = [], neighbors }: Options,
+  { copy, excluded = [], files = [], neighbors }: Options,
   folder: string,
   copiesLinks = false
 ): FileTree.FileTree => {
-  const tree = new FileTree.FileTree({ copiesLinks, excluded, privateFiles: neighbors?.privateFiles })
+  const classify = copy && CopyFiles.classify(copy)
+  const tree = new FileTree.FileTree({ classify, copiesLinks, excluded, privateFiles: neighbors?.privateFiles })
   const boundary = Packages.projectOf(folder)
   for (const pattern of files) {
     const found = Fs.existsSync(pattern) ? [pattern] : Fs.globSync(pattern).map((path) => Path.resolve(path)).sort()
@@ -61,7 +63,7 @@ const setsNodeOptions = (path: string): boolean =>
 
 /** Describes the result of packing a tree, and reports the credentials that were left out or included. */
 const describeTree = (tree: FileTree.FileTree, assets: AssetPack.AssetPack) => {
-  const withheld = [...tree.withheld].filter((path) => !tree.has(path)).sort()
+  const withheld = [...tree.withheld].filter((path) => !tree.has(path) && !tree.foreign.has(path)).sort()
   const own = tree.sources.filter((file) => !FileTree.isThirdParty(file))
   const included = own.filter((file) => (FileTree.isCredentials(Path.basename(file)) || FileTree.isPrivateKey(file)))
     .sort()
@@ -71,6 +73,10 @@ const describeTree = (tree: FileTree.FileTree, assets: AssetPack.AssetPack) => {
     withheld.length > 0 &&
     `excluded files that may contain credentials: ${listPaths(withheld)}. ` +
       `Pass variables with --env-file or --secret, or list the files under "files" in function.json`,
+    tree.foreign.size > 0 &&
+    `withheld files that may hold production's credentials: ${
+      listPaths([...tree.foreign].sort())
+    }. ${CopyFiles.remedy}`,
     included.length > 0 &&
     `the deploy includes files that may contain credentials and will be stored unencrypted: ${listPaths(included)}`,
     tree.unshipped.size > 0 &&

@@ -51,8 +51,8 @@ export interface Harness {
   /** Returns the virtual time, in milliseconds since the Unix epoch. */
   readonly now: () => number
   /** Runs everything that is due within a duration, such as `"3 days"` or a number of milliseconds. Rejects if jobs
-   * enqueue each other without end. */
-  readonly advance: (duration: Duration.Input) => Promise<void>
+   * enqueue each other without end. With `schedules: false`, no schedule runs meanwhile. */
+  readonly advance: (duration: Duration.Input, options?: { readonly schedules?: boolean }) => Promise<void>
   /** Runs everything that is due now. */
   readonly settle: () => Promise<void>
   /** Lists the jobs and scheduled runs that have the given fields, oldest first. */
@@ -122,7 +122,10 @@ const toHarness = (node: MemoryNode): Harness => {
       // The options may be a `Request`, whose fields cannot be spread.
       return node.fetch(url, init?.redirect === undefined ? { ...init, redirect: "manual" } : init)
     },
-    advance: async (duration) => timeline.advance(Duration.toMillis(Duration.fromInputUnsafe(duration))),
+    advance: async (duration, { schedules = true } = {}) => {
+      const ms = Duration.toMillis(Duration.fromInputUnsafe(duration))
+      return schedules ? timeline.advance(ms) : node.advanceUnscheduled(ms)
+    },
     settle: () => timeline.advance(0),
     jobs: (filter = {}) => select(queue.list(), filter).filter((job) => isListed(job, filter)),
     logs: (filter) => select(node.logs, filter),

@@ -132,6 +132,14 @@ describe("TestFunctions.start", () => {
     await expect(functions.settle()).rejects.toThrow(/app at \/ seems to enqueue itself forever/)
   })
 
+  it("can pass time without running the schedules, which then go on", async () => {
+    const functions = await start(() => new Response(), { schedule: "* * * * *" })
+    await functions.advance("90 days", { schedules: false })
+    expect(functions.jobs()).toEqual([])
+    await functions.advance("3 minutes")
+    expect(functions.jobs({ state: "succeeded" })).toHaveLength(3)
+  })
+
   it("exposes a write that is not safe to repeat", async () => {
     const functions = await start(async (_, { DATA }, { callId }) => {
       await DATA.increment("unsafe")

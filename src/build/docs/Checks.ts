@@ -75,7 +75,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   "packet size": { fails: "The network drops full-size packets." },
   "previews": {
     warns:
-      "Another check finds a problem that concerns only a [preview](../functions/projects.md#previews). It is never sent as an alert."
+      "Another check finds a problem that concerns only a [preview](../functions/projects.md#previews-and-environments). It is never sent as an alert."
   },
   "processes": { fails: "A background process is in a crash loop.", warns: "It has exited three times in 15 minutes." },
   "public": {

@@ -41,7 +41,7 @@ const show = Effect.fnUntraced(function*(flags: Flags, given: string) {
     return yield* usage("--sort and --filter apply to the list; omit the name")
   }
   const owner = yield* ProjectOption.resolve(flags)
-  const name = owner === undefined ? given : ProjectNames.qualify(owner, given)
+  const name = ProjectOption.qualify(owner, flags, given)
   const server = yield* AdminClient.server(flags)
   const { json, read } = yield* AdminClient.send(server, "GET /system/functions/:name", { params: { name } })
   const history = yield* AdminClient.send(server, "GET /system/functions/:name/activity", { params: { name } })

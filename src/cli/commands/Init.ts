@@ -134,8 +134,8 @@ const fromTemplate = (directory: string, template: Templates.Template, kept: Pre
   if (member === undefined) return { ...create(directory, { ...template, files }, { kept }), path }
 
   const name = nameOf(directory).slice(0, 40).replace(/-$/, "")
-  const previews = { environments: ["staging"], kvSize: "16MiB" }
-  const declaration = { name, functions: ["fns/*"], defaults: { group: name, ...fields }, previews }
+  const defaults = { group: name, ...fields, environments: { staging: {} } }
+  const declaration = { name, functions: ["fns/*"], defaults }
   return {
     name,
     summary: "",

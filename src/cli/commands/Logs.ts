@@ -2,7 +2,6 @@
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
-import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as Line from "../../platform/telemetry/logs/Line.ts"
 import * as Since from "../../platform/telemetry/logs/Since.ts"
 import * as AdminClient from "../client/AdminClient.ts"
@@ -31,7 +30,7 @@ export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
   const owner = yield* ProjectOption.resolve(flags)
   const server = yield* AdminClient.server(flags)
   if (flags.name !== undefined) yield* Versions.checkName(flags.name)
-  const name = owner === undefined || flags.name === undefined ? flags.name : ProjectNames.qualify(owner, flags.name)
+  const name = flags.name && ProjectOption.qualify(owner, flags, flags.name)
   const query = { ...yield* queryOf({ ...flags, name }), project: owner?.name, preview: owner?.preview }
   if (flags.follow) yield* session.serving
   const style = { color: session.terminal.color, named: flags.name === undefined }

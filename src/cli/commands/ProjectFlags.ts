@@ -29,15 +29,10 @@ const sharedFlags: ReadonlyArray<string> = [
 const givenIn = (flags: Flags): ReadonlyArray<string> =>
   Object.entries(flags).filter(([, value]) => value !== false && [value ?? []].flat().length > 0).map(([name]) => name)
 
-const checkMembers = Effect.fnUntraced(function*({ environment = "", paths }: Flags) {
+const checkMembers = Effect.fnUntraced(function*({ paths }: Flags) {
   // The deploy itself reports an invalid declaration.
   const found = yield* Effect.forEach(paths, (path) => Effect.orElseSucceed(Project.findMember(path), () => undefined))
   if (found.every((member) => member === undefined)) return
-  if (found.some((member) => member?.previews.environments.includes(environment))) {
-    return yield* usage(
-      `--environment: ${environment} is isolated, so deploy the whole project; unchanged functions are skipped`
-    )
-  }
   yield* DeployReport.warn(
     "this deploy makes no revision, so undo it with `shoal rollback NAME`. A new function joins the project, " +
       "and can be pruned, only after a deploy of the whole project"

@@ -54,13 +54,11 @@ const fieldsOf = Effect.fnUntraced(function*(directory: string, settings: Functi
 })
 
 const generate = Effect.fnUntraced(
-  function*({ declared: { base, environments }, directory, path, previews }: Members.Member) {
-    // Every project has an empty environment for previews, which would make each variable optional.
+  function*({ declared: { base, environments }, directory, path }: Members.Member) {
+    // An empty environment, such as the one that every project has for previews, would make each variable optional.
     const others = [...environments].flatMap(([name, own]) => {
       const selection = Environments.select(base, environments, name)
-      const isImplicit = [Project.previewEnvironment, ...previews.environments].includes(name) &&
-        Object.keys(own).length === 0
-      return typeof selection === "string" || isImplicit ? [] : [selection.fields]
+      return typeof selection === "string" || Object.keys(own).length === 0 ? [] : [selection.fields]
     })
     const text = EnvTypes.format(yield* Effect.forEach([base, ...others], (settings) => fieldsOf(directory, settings)))
 

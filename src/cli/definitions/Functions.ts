@@ -6,8 +6,14 @@ import { Argument, Command, Flag, optionalArgument, text, texts, toggle } from "
 import { client, loadAndRun, migrationFlags, runAnonymous, runClient } from "./Shared.ts"
 
 const project = text({ flag: "project", metavar: "NAME", description: "Select the functions of this project" })
+const environment = text({
+  flag: "environment",
+  metavar: "NAME",
+  description: "Select an environment of the project"
+})
 const ofProject = {
   project,
+  environment,
   preview: text({
     flag: "preview",
     metavar: "NAME",
@@ -19,11 +25,11 @@ const loadProjects = () => import("../commands/Projects.ts")
 
 export const projects = Command.make(
   "projects",
-  { name: optionalArgument("name", "List the revisions of this project"), ...client },
+  { name: optionalArgument("name", "List the revisions of this project"), environment, ...client },
   ({ name, ...flags }) =>
     runClient(flags, loadProjects, (_) => name === undefined ? _.list(flags) : _.history(flags, name))
 ).pipe(
-  Command.withDescription("List the projects and their previews, or one project's revisions")
+  Command.withDescription("List the projects and their copies, or one project's revisions")
 )
 
 export const functions = Command.make(
@@ -214,6 +220,7 @@ export const rollback = Command.make(
   {
     name: optionalArgument("name", "Function name"),
     project,
+    environment,
     to: text({
       flag: "to",
       metavar: "VERSION",
@@ -234,6 +241,7 @@ export const rollback = Command.make(
       return yield* usage("--project rolls back every function, so omit the name")
     }
     if (project !== undefined) return yield* runClient(flags, loadProjects, (_) => _.rollback(flags, project))
+    if (flags.environment !== undefined) return yield* usage("--environment needs --project NAME")
     if (flags.dryRun || flags.keepEnv || flags.except.length > 0) {
       return yield* usage("--dry-run, --except and --keep-env need --project NAME")
     }
@@ -255,7 +263,7 @@ export const remove = Command.make("remove", {
   ...ofProject,
   ...client
 }, (flags) => runClient(flags, () => import("../commands/Remove.ts"), (_) => _.remove(flags))).pipe(
-  Command.withDescription("Remove functions, an alias, a project or a preview, or erase a version")
+  Command.withDescription("Remove functions, an alias, a project or its copy, or erase a version")
 )
 
 export const invoke = Command.make("invoke", {

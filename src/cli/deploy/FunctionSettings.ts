@@ -28,6 +28,10 @@ export interface Settings {
   readonly files: ReadonlyArray<string>
   /** Further settings for the bundler. */
   readonly build?: Bundler.Options
+  /** The real paths of the project's env files, apart from those that these settings apply. */
+  readonly foreignFiles?: ReadonlyArray<string>
+  /** Production's env files, which `shoal dev` does not apply. */
+  readonly skippedFiles?: ReadonlyArray<string>
   /** Whether the group is only the project's default. */
   readonly inheritsGroup?: boolean
   readonly spa?: boolean | undefined
@@ -82,9 +86,9 @@ const readOwn = (file: string): SettingsFile.SettingsFile | undefined => {
   return source && SettingsFile.decode(source, SettingsFile.parse(source), false)
 }
 
-/** Loads the function at `path` from the first of the projects that lists it. */
+/** Loads the function at `path` from the first of the projects that lists it. Undefined is the nearest one. */
 export const findIn = (
-  projects: ReadonlyArray<string>,
+  projects: ReadonlyArray<string | undefined>,
   path: string
 ): Effect.Effect<Project.Member | undefined, CommandError> =>
   Effect.mapBoth(Effect.forEach(projects, (root) => Project.findMember(path, root)), {
@@ -92,9 +96,18 @@ export const findIn = (
     onSuccess: (members) => members.find((member) => member !== undefined)
   })
 
+export interface Selection {
+  readonly environment?: string | undefined
+  /** Set by `shoal dev`. */
+  readonly isLocal?: boolean
+}
+
+const realPaths = (files: ReadonlyArray<string>): ReadonlyArray<string> =>
+  files.filter(isFile).map((name) => realpathSync(name))
+
 /** Reads a function's settings, including its project's defaults. Pass `known` if the project is already loaded. */
 export const read = Effect.fn("FunctionSettings.read")(
-  function*(path: string, environment?: string, known?: Project.Member) {
+  function*(path: string, { environment, isLocal = false }: Selection = {}, known?: Project.Member) {
     const bare: Settings = {
       path,
       env: {},
@@ -125,14 +138,20 @@ export const read = Effect.fn("FunctionSettings.read")(
       try: () => SettingsFile.select(declared, environment),
       catch: failed
     })
-    const envFiles = list(found.envFile).map((name) => resolve(directory, name))
+    const resolveAll = (names: string | ReadonlyArray<string> | undefined): ReadonlyArray<string> =>
+      list(names).map((name) => resolve(directory, name))
+    const skippedFiles = isLocal && environment === undefined ? resolveAll(found.envFile) : []
+    const envFiles = skippedFiles.length === 0 ? resolveAll(found.envFile) : []
     const variables = yield* Effect.forEach(envFiles, EnvFile.read)
     const env: Settings["env"] = Object.assign({}, ...variables, found.env)
-    const applied = envFiles.filter(isFile).map((name) => realpathSync(name))
+    const applied = realPaths(envFiles)
     const own = new Set(member === undefined ? [] : [...applied, ...VariableFiles.list(directory)])
     const neighbors = member &&
       { ...member.neighbors, privateFiles: member.neighbors.privateFiles.filter((name) => !own.has(name)) }
-    const allEnvFiles = [declared.base, ...declared.environments.values()].flatMap(({ envFile }) => list(envFile))
+    const allEnvFiles = [declared.base, ...declared.environments.values()].flatMap((_) => resolveAll(_.envFile))
+    const foreignFiles = realPaths(allEnvFiles).filter((name) => !applied.includes(name))
+    const ownFiles = resolveAll(declared.environments.get(environment ?? "")?.files)
+    const isCopy = isLocal || environment !== undefined
 
     const isExclusion = (pattern: string): boolean => pattern.startsWith("!") && !existsSync(join(directory, pattern))
     const files = list(found.files).filter((name) => !isExclusion(name)).map((name) => resolve(directory, name))
@@ -151,11 +170,14 @@ export const read = Effect.fn("FunctionSettings.read")(
         command: found.command,
         directory: home,
         excluded,
-        envFiles: allEnvFiles.map((name) => resolve(directory, name)),
+        envFiles: allEnvFiles,
+        copy: isCopy ? { foreign: foreignFiles, own: [...applied, ...ownFiles], isLocal } : undefined,
         neighbors,
         staticDirectory,
         visibility: visibilityOf(found)
       },
+      foreignFiles: [...foreignFiles, ...neighbors?.privateFiles ?? []],
+      skippedFiles,
       inheritsGroup: member !== undefined && (declared.source.file !== file || !declared.root.fields?.has("group")),
       spa: found.spa,
       fields: found,

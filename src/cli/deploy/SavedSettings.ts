@@ -49,7 +49,7 @@ export const save = Effect.fnUntraced(
     { live, variables }: { live: LiveSettings.Live | undefined; variables: object }
   ) {
     const directory = yield* directoryOf(path)
-    const own = yield* FunctionSettings.read(path, flags.environment)
+    const own = yield* FunctionSettings.read(path, flags)
     const { fields, procfile } = own
     const usesProcfile = flags.procfile === true || fields.procfile === true
     const merged = live === undefined ? own : LiveSettings.inherit(live, own, usesProcfile)

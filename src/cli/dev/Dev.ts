@@ -14,7 +14,7 @@ import { createServer } from "node:net"
 import { tmpdir } from "node:os"
 import * as path from "node:path"
 import type { Choices } from "../../bundler/workerd/Config.ts"
-import { format, type Secret } from "../../library/membership/ClusterKey.ts"
+import { format, type Secret as ClusterKey } from "../../library/membership/ClusterKey.ts"
 import * as DataDirectory from "../../os/DataDirectory.ts"
 import * as Directory from "../../os/Directory.ts"
 import * as SystemError from "../../os/SystemError.ts"
@@ -27,6 +27,7 @@ import * as AdminClient from "../client/AdminClient.ts"
 import * as Contexts from "../client/Contexts.ts"
 import * as LogStream from "../client/LogStream.ts"
 import * as Deploy from "../commands/Deploy.ts"
+import * as Secret from "../commands/Secret.ts"
 import * as DeployBundle from "../deploy/DeployBundle.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as KeyOption from "../input/KeyOption.ts"
@@ -40,8 +41,8 @@ import * as DevHosts from "./DevHosts.ts"
 import * as DevProcess from "./DevProcess.ts"
 import * as DevProject from "./DevProject.ts"
 import * as DevScreen from "./DevScreen.ts"
-import * as DevSecrets from "./DevSecrets.ts"
 import * as DevUpgrade from "./DevUpgrade.ts"
+import * as DevVariables from "./DevVariables.ts"
 import * as DevView from "./DevView.ts"
 
 export interface DevFlags extends KeyOption.Flags, Choices {
@@ -111,7 +112,7 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
     const { inspectPort } = options.build
     if (inspectPort !== undefined) yield* DevDebugger.announce(bundles, inspectPort)
     const hosts = DevHosts.make(bundles.flatMap(({ domains }) => domains))
-    const deploy = withLocalHosts(makeDeployer(nodes, inspectPort !== undefined), { hosts, nodes, screen })
+    const deploy = withLocalHosts(makeDeployer(nodes, screen, inspectPort !== undefined), { hosts, nodes, screen })
     const dependencies: DevProject.Dependencies = { deploy, remove: makeRemover(nodes), show: screen.show }
     const live = yield* Effect.forEach(bundles, (bundle) => DevFunctions.deploy(dependencies, bundle), {
       concurrency: 4
@@ -224,7 +225,7 @@ interface StartOptions {
   /** Whether the user passed --port. If so, a port that is in use is an error. Otherwise, a free port is chosen. */
   readonly isPortRequired: boolean
   readonly logLevel: string
-  readonly key: Secret | undefined
+  readonly key: ClusterKey | undefined
   readonly folder: string
   readonly screen: DevScreen.DevScreen
 }
@@ -287,7 +288,7 @@ const startNodes = (options: StartOptions) =>
 
 /** Builds a node's environment. Inherited SHOAL_* variables are dropped because they would give every node the same
  * settings. The cluster key is passed as a variable to keep it out of process lists. */
-const environment = (env: Readonly<Record<string, string | undefined>>, key: Secret | undefined) => ({
+const environment = (env: Readonly<Record<string, string | undefined>>, key: ClusterKey | undefined) => ({
   ...Object.fromEntries(Object.entries(env).filter(([name]) => !name.startsWith("SHOAL_"))),
   SHOAL_DEV: "1", // A reload does not wait to see whether the new version keeps running.
   ...(key === undefined ? {} : { SHOAL_KEY: format(key) })
@@ -348,24 +349,25 @@ const status = (server: URL) =>
   AdminClient.call(server, "GET /system/status", { reads: Report.Status, timeout: "1 second" })
 
 /** Deploys through the first running node, retrying transient failures. */
-const makeDeployer = (nodes: ReadonlyArray<Node>, isDebugged: boolean) => (bundle: DeployBundle.Bundle) =>
-  Effect.suspend(() => {
+const makeDeployer = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen, isDebugged: boolean) => {
+  const shown = new Map<string, string>()
+  const deploy = Effect.fnUntraced(function*(bundle: DeployBundle.Bundle) {
     const node = nodes.find(({ process }) => process.isRunning())
-    if (node === undefined) return Effect.fail(new CommandError({ message: "all nodes have exited" }))
-    return Effect.andThen(
-      DevSecrets.provide(server(node), Object.values(bundle.options.secrets ?? {}), bundle.directory),
-      Effect.flatMap(DevSecrets.readOverrides(bundle), (env) =>
-        Deploy.send(server(node), {
-          name: bundle.name,
-          env,
-          omitOutput: true,
-          ...isDebugged ? DevDebugger.adapt(bundle) : { bundle, limits: {} }
-        }))
-    )
-  }).pipe(
-    Effect.map(({ deployed }) => deployed),
-    Effect.retry({ while: isTransient, schedule: Schedule.spaced("200 millis"), times: 50 })
-  )
+    if (node === undefined) return yield* new CommandError({ message: "all nodes have exited" })
+
+    const { name } = bundle
+    const { env, secrets, ...origins } = yield* DevVariables.resolve(bundle)
+    const text = DevVariables.describe(origins).join("\n")
+    if (text !== (shown.get(name) ?? "")) yield* screen.show({ event: "variables", name, ...origins })
+    shown.set(name, text)
+
+    for (const [name, value] of Object.entries(secrets)) yield* Secret.store(server(node), { name, value })
+    const request = isDebugged ? DevDebugger.adapt(bundle) : { bundle, limits: {} }
+    return (yield* Deploy.send(server(node), { name, env, omitOutput: true, ...request })).deployed
+  })
+  return (bundle: DeployBundle.Bundle) =>
+    Effect.retry(deploy(bundle), { while: isTransient, schedule: Schedule.spaced("200 millis"), times: 50 })
+}
 
 /** Also serves each of a function's domains at a local address, which is shown when it is new. */
 const withLocalHosts = (

@@ -11,7 +11,7 @@ import * as DeployBundle from "../deploy/DeployBundle.ts"
 import * as StartupReport from "../deploy/StartupReport.ts"
 import type { CommandError } from "../Failure.ts"
 import type { Session } from "../Session.ts"
-import * as DevSecrets from "./DevSecrets.ts"
+import * as DevVariables from "./DevVariables.ts"
 import type * as DevView from "./DevView.ts"
 import * as SourceWatch from "./SourceWatch.ts"
 
@@ -69,7 +69,7 @@ const toBrokenEvent = (name: string, error: CommandError): DevView.Event => {
 /** Returns bytes that change whenever the function's code, assets or settings change. */
 const contentOf = (bundle: DeployBundle.Bundle): Uint8Array => {
   const { code, domains, options, assets, settings: { env, limits } } = bundle
-  const local = DevSecrets.filesOf(bundle).map(TextFile.readSync)
+  const local = DevVariables.filesOf(bundle).map(TextFile.readSync)
   return Buffer.concat([assets?.index ?? code, Buffer.from(JSON.stringify([env, limits, options, domains, local]))])
 }
 
@@ -83,7 +83,7 @@ export const follow = Effect.fnUntraced(
     let lastError = ""
     /** Forces another build when the set of input files changes, because a newly added file may have been edited before
      * the watcher started tracking it. */
-    let isNew = yield* watch.follow([path, ...first.inputs, ...DevSecrets.filesOf(first)])
+    let isNew = yield* watch.follow([path, ...first.inputs, ...DevVariables.filesOf(first)])
     let isSaved = false
     while (true) {
       if (!isSaved && !isNew) {
@@ -109,7 +109,7 @@ export const follow = Effect.fnUntraced(
       const isSame = last.content !== undefined && Buffer.compare(last.content, content) === 0
       // Skip unchanged code, unless it failed to start and the user saved it again to retry.
       const isDone = isSame && (last.isLive || !isSaved)
-      isNew = yield* watch.follow([path, ...bundle.inputs, ...DevSecrets.filesOf(bundle)])
+      isNew = yield* watch.follow([path, ...bundle.inputs, ...DevVariables.filesOf(bundle)])
       isSaved = false
       reported = ""
       lastError = ""

@@ -5,6 +5,7 @@ import * as LogEvent from "../../platform/telemetry/logs/Event.ts"
 import * as StartupReport from "../deploy/StartupReport.ts"
 import * as Report from "../output/Report.ts"
 import * as Table from "../output/Table.ts"
+import * as DevVariables from "./DevVariables.ts"
 
 /** The cluster's state as seen by one node. */
 export interface Snapshot {
@@ -64,6 +65,8 @@ export type Event =
   }
   /** The local URL that stands in for one of a function's domains. */
   | { readonly event: "address"; readonly name: string; readonly domain: string; readonly url: string }
+  /** Where a function's variables and secrets come from. */
+  | { readonly event: "variables"; readonly name: string } & Pick<DevVariables.Resolved, "skipped" | "variables">
   | { readonly event: "member"; readonly id: string; readonly status: string; readonly role: string }
   | { readonly event: "reign"; readonly epoch: number; readonly master: string | null }
   | {
@@ -205,6 +208,8 @@ export const describe = (event: Event): string => {
     }
     case "address":
       return `address   ${event.url} serves ${event.name} (${event.domain})`
+    case "variables":
+      return DevVariables.describe(event).map((line) => `variables ${event.name}: ${Table.clean(line)}`).join("\n")
     case "saved":
       return `saved     ${event.name}`
     case "broken":

@@ -7,11 +7,10 @@ import * as Project from "../../platform/declaration/Project.ts"
 import * as DeployBundle from "../deploy/DeployBundle.ts"
 import * as DeployReport from "../deploy/DeployReport.ts"
 import * as EntryFallback from "../deploy/EntryFallback.ts"
-import { CommandError, usage } from "../Failure.ts"
+import { CommandError } from "../Failure.ts"
 import * as Progress from "../output/Progress.ts"
 import { Session } from "../Session.ts"
 import * as BundleCache from "./BundleCache.ts"
-import * as Preview from "./Preview.ts"
 import type { Target } from "./Target.ts"
 
 export interface Options extends Target {
@@ -25,16 +24,11 @@ const maxErrors = 10
 /** Suggests a directory of shared code. */
 const helperName = /^(?:_.*|common|helpers?|libs?|shared|types|utils?)$/
 
-const build = Effect.fnUntraced(function*(member: Project.Member, { environment, flags, owner }: Options) {
-  const preview = owner.preview !== undefined && environment !== undefined && { environment, owner }
-  const made = yield* DeployBundle.make(
-    member.path,
-    { ...flags, environment, isPreview: preview && Preview.usesWranglerDefaults(preview, member) },
-    preview ? Preview.rename(preview, member) : member
+const build = (member: Project.Member, { environment, flags, owner }: Options) =>
+  Effect.flatMap(
+    DeployBundle.make(member.path, { ...flags, environment, owner }, member),
+    (made) => EntryFallback.choose<DeployBundle.Bundle>(flags.target, made)
   )
-  const bundle = yield* EntryFallback.choose<DeployBundle.Bundle>(flags.target, made)
-  return preview ? Preview.isolate(preview, member, bundle) : bundle
-})
 
 export const loadCachedBundler = Effect.fnUntraced(function*(directory: string, rebuild: boolean) {
   const { loadBundler, version } = yield* Session
@@ -42,11 +36,6 @@ export const loadCachedBundler = Effect.fnUntraced(function*(directory: string, 
 })
 
 export const buildAll = Effect.fnUntraced(function*({ directory, functions }: Project.Project, options: Options) {
-  const long = Preview.findTooLong(options.owner, functions)
-  if (long !== undefined) {
-    return yield* usage(`--preview: ${long} would be longer than 63 characters; use a shorter name`)
-  }
-
   const session = yield* Session
   const bundler = yield* loadCachedBundler(directory, options.rebuild)
 

@@ -67,7 +67,7 @@ export const history = ({ revision, revisions, undone = [] }: ProjectSchemas.Lis
 
 export const list = (all: ReadonlyArray<ProjectSchemas.Listed>, style: Table.Style): string =>
   all.length === 0 ? "no projects; declare one in shoal.json and run `shoal deploy`" : Table.render(
-    ["PROJECT", "PREVIEW", "FUNCTIONS", "REVISION", "STATE", "EXPIRES", "COMMIT"],
+    ["PROJECT", "COPY", "FUNCTIONS", "REVISION", "STATE", "EXPIRES", "COMMIT"],
     all.map((each) => [
       each.project,
       each.preview ?? "-",

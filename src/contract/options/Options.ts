@@ -72,7 +72,7 @@ export const Volumes = Schema.Array(VolumePath).check(
   )
 )
 
-/** A version's optional settings. `VersionLevel` says which release each one needs on every node. */
+/** A version's optional settings. */
 export const Options = Schema.Struct({
   secrets: Schema.optionalKey(Secrets),
   /** Maps each key-value binding to a shared namespace, or to `true` for a private one. */
@@ -97,6 +97,8 @@ export const Options = Schema.Struct({
   placement: Schema.optionalKey(Schema.Literals(["auto", "local"])),
   /** The project that owns the function. Only a project deploy sets it, and other deploys keep it. */
   project: Schema.optionalKey(Owner),
+  /** The environment that the function is deployed to, which its calls by name stay in. Needs feature level 10. */
+  environment: Schema.optionalKey(Schema.NonEmptyString.check(Schema.isMaxLength(100))),
   /** The path that an instance must answer with a 2xx or 3xx status. */
   health: Schema.optionalKey(Health),
   /** How long an instance may take to start and pass its health check. */

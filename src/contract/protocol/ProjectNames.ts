@@ -1,6 +1,6 @@
-/** Names projects, their previews, and the functions, groups and namespaces of a preview. PURE. */
+/** Names projects, their copies, and the functions, groups and namespaces of a copy. PURE. */
 
-/** A project's production, or one of its previews. */
+/** A project's production, or one of its copies. `preview` also names an environment. */
 export interface Owner {
   readonly name: string
   readonly preview?: string
@@ -16,7 +16,7 @@ export const keyOf = ({ name, preview }: Owner): string => preview === undefined
 export const isSame = (a: Owner | undefined, b: Owner): boolean => a?.name === b.name && a.preview === b.preview
 
 export const describe = ({ name, preview }: Owner): string =>
-  preview === undefined ? `the project ${name}` : `the preview ${preview} of ${name}`
+  preview === undefined ? `the project ${name}` : `the copy ${preview} of ${name}`
 
 /** Returns the name of a preview's copy of a function, group or shared namespace, such as `cart--pr-7--shop`. */
 export const qualify = (owner: Owner, name: string): string =>

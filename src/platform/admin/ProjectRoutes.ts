@@ -123,7 +123,7 @@ export const deploy = (request: RouteRequest<"projects.deploy">, { deployer, nod
   )
 
 export const rollback = (request: RouteRequest<"projects.rollback">) =>
-  authorize(request, {}).pipe(
+  authorize(request, request.payload).pipe(
     Effect.flatMap((owner) => ProjectRollback.rollback(owner, { ...request, ...request.payload })),
     Effect.catchTag("NotStarted", (error) => FunctionRoutes.rejectFailedStart(error, Manifest.live))
   )

@@ -17,22 +17,22 @@ export const Declared = Schema.Struct({
 export type Declared = typeof Declared.Type
 
 export const Deploy = Schema.Struct({
-  /** Every function of the project. In a preview, each is named `FUNCTION--PREVIEW--PROJECT`. */
+  /** Every function of the project. In a copy, each is named `FUNCTION--COPY--PROJECT`. */
   functions: Schema.Array(Declared).check(Schema.isMinLength(1), Schema.isMaxLength(ProjectNames.maxFunctions)),
   preview: Schema.optionalKey(ProjectName),
   /** The time after its latest deploy at which a preview is removed. Null means never. Default: unchanged. */
   lifetimeMs: Schema.optionalKey(
     Schema.NullOr(Schema.Int.check(Schema.isBetween({ minimum: 1000, maximum: maxLifetimeMs })))
   ),
-  /** Whether to remove the project's other functions. A preview always does. */
+  /** Whether to remove the project's other functions. A preview always does, unless it is an environment. */
   prune: Schema.optionalKey(Schema.Boolean),
   /** Whether to replace functions that belong to another project. */
   takeOver: Schema.optionalKey(Schema.Boolean),
   /** Whether the deploy may strand keys or waiting jobs. A plain preview's always may. */
   startEmpty: Schema.optionalKey(Schema.Boolean),
-  /** Marks a preview that lasts, such as staging. It never expires, and a token for previews cannot remove it. */
+  /** Marks a preview that lasts, such as staging. It has revisions and alerts, and a token for previews cannot remove it. */
   isEnvironment: Schema.optionalKey(Schema.Boolean),
-  /** The bytes that a preview's own namespaces may hold together. Default: no limit. */
+  /** The limit of each of a copy's own namespaces. Default: 16 MiB for a preview, and none for an environment. */
   kvBytes: Schema.optionalKey(Schema.Int.check(Schema.isGreaterThan(0)))
 })
 export type Deploy = typeof Deploy.Type
@@ -86,6 +86,8 @@ export const Outcome = Schema.Struct({
 export type Outcome = typeof Outcome.Type
 
 export const Rollback = Schema.Struct({
+  /** The environment to roll back, in place of production. */
+  preview: Schema.optionalKey(ProjectName),
   revision: Schema.optionalKey(Schema.Int),
   /** The functions and domains to leave as they are. */
   except: Schema.optionalKey(Schema.Array(Schema.String).check(Schema.isMaxLength(ProjectNames.maxFunctions))),

@@ -20,7 +20,9 @@ const change = {
 /** Endpoints for deploying many functions as one project, and for its previews. */
 export class ProjectsGroup extends HttpApiGroup.make("projects").add(
   HttpApiEndpoint.get("list", "/system/projects", { success: Schema.Array(ProjectSchemas.Listed), error })
-    .annotateMerge(summary("List the projects and their previews", { access: ["read", "inHandler"] })),
+    .annotateMerge(
+      summary("List the projects, their environments and their previews", { access: ["read", "inHandler"] })
+    ),
   HttpApiEndpoint.get("show", "/system/projects/:name", { params: name, success: ProjectSchemas.Listed, error })
     .annotateMerge(
       summary("List a project's revisions, even after its removal", { access: ["read", "projectInPath"] })

@@ -15,8 +15,9 @@ const maxChanges = 50
 /** A rollback starts each function before it goes live. */
 const timeoutMs = 600_000
 
-interface Plan {
-  readonly project: string
+type Owner = Pick<Listed, "preview" | "project">
+
+interface Plan extends Owner {
   /** Without it, the rollback undoes the latest deploy. */
   readonly revision: number | undefined
   /** A string is the reason why the dry run failed. */
@@ -27,15 +28,20 @@ interface Plan {
 
 let plan: Plan | undefined
 
-const send = ({ outcome, project: name, revision }: Plan, dryRun: boolean): Promise<Outcome> =>
+const send = ({ outcome, preview, project: name, revision }: Plan, dryRun: boolean): Promise<Outcome> =>
   Client.fetchJson("POST /system/projects/:name/rollback", {
     params: { name },
-    payload: { revision, dryRun, ifTarget: !dryRun && typeof outcome === "object" ? outcome.revision : undefined },
+    payload: {
+      preview,
+      revision,
+      dryRun,
+      ifTarget: !dryRun && typeof outcome === "object" ? outcome.revision : undefined
+    },
     signal: AbortSignal.timeout(timeoutMs)
   })
 
-const open = async (project: string, revision?: number): Promise<void> => {
-  const own: Plan = { project, revision }
+const open = async ({ preview, project }: Owner, revision?: number): Promise<void> => {
+  const own: Plan = { project, ...preview !== undefined && { preview }, revision }
   plan = own
   changed()
   own.outcome = await send(own, true).catch(Client.messageOf)
@@ -109,17 +115,17 @@ const renderPlan = (own: Plan): Element => {
   )
 }
 
-const revisionRow = ({ project, revision: live }: Listed, { at, commit, isManual, number, state }: Revision) =>
+const revisionRow = ({ revision: live, ...owner }: Listed, { at, commit, isManual, number, state }: Revision) =>
   [
     `${number} ${state}`,
-    [`${project} ${number}`, small(isManual === true ? "changes to single functions" : commit)],
+    [`${owner.project} ${number}`, small(isManual === true ? "changes to single functions" : commit)],
     [state !== "complete" ? state : number === live ? "live" : ""],
     [Text.moment(Date.parse(at), Date.now())],
-    [state === "complete" && number !== live && action(`Restore ${number}`, () => void open(project, number))]
+    [state === "complete" && number !== live && action(`Restore ${number}`, () => void open(owner, number))]
   ] as const
 
 const renderRevisions = (shown: Listed): ReadonlyArray<Child> => {
-  const { project, revision, revisions, undone = [] } = shown
+  const { preview, project, revision, revisions, undone = [] } = shown
   const latest = [...revisions, ...undone].sort((a, b) => b.number - a.number)
     .filter(({ number }, at) => at < maxRevisions || number === revision)
   return [
@@ -127,9 +133,9 @@ const renderRevisions = (shown: Listed): ReadonlyArray<Child> => {
       "header",
       {},
       h("h2", {}, "Revisions"),
-      revisions.length > 1 && action("Undo the latest deploy", () => void open(project))
+      revisions.length > 1 && action("Undo the latest deploy", () => void open(shown))
     ),
-    plan?.project === project && renderPlan(plan),
+    plan?.project === project && plan.preview === preview && renderPlan(plan),
     table(["Revision", "State", "Time", ""], latest.map((each) => revisionRow(shown, each)))
   ]
 }
@@ -137,11 +143,10 @@ const renderRevisions = (shown: Listed): ReadonlyArray<Child> => {
 export const view = (): Child => {
   const shown = Scope.current()
   const { error } = Scope.state
-  const isProduction = shown !== undefined && shown.preview === undefined
   return shown !== undefined && h(
     "section",
     { key: "projects", class: "jobs revisions", "aria-label": "Projects" },
-    ...isProduction ? renderRevisions(shown) : [],
+    ...shown.revision === undefined ? [] : renderRevisions(shown),
     shown.expiresAt !== undefined &&
       remark(`This preview expires in ${Text.age(Date.parse(shown.expiresAt) - Date.now())}.`),
     error !== undefined && h("p", { class: "bad" }, error)

@@ -46,8 +46,10 @@ export const select = (
   if (derived !== undefined && !isName(derived)) return `the environment "${name}" needs a shorter "name"`
   const inherited = own.kv === undefined ? FunctionJson.bindingsOf(base.kv) : {}
   const unshared = Object.keys(inherited).filter((binding) => !KvNames.isPrivate(inherited[binding] ?? true))
+  const group = `${base.group}-${name}`
   const fields: Fields = {
     ...shared,
+    ...base.group !== undefined && { group: isName(group) ? group : derived },
     ...unshared.length > 0 &&
       { kv: { ...inherited, ...Object.fromEntries(unshared.map((binding) => [binding, true] as const)) } },
     ...own,

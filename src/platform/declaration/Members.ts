@@ -7,7 +7,7 @@ import * as SystemError from "../../os/SystemError.ts"
 import * as Project from "./Project.ts"
 import * as SettingsFile from "./SettingsFile.ts"
 
-export type Member = Pick<Project.Member, "declared" | "directory" | "name" | "path" | "previews" | "settings">
+export type Member = Pick<Project.Member, "declared" | "directory" | "name" | "path" | "settings">
 
 const readAlone = (path: string): Member => {
   if (!Fs.existsSync(path)) throw new Error(`${path} does not exist`)
@@ -22,8 +22,7 @@ const readAlone = (path: string): Member => {
     path,
     directory: directory ?? Path.dirname(path),
     settings: declared.base,
-    declared,
-    previews: { environments: [] }
+    declared
   }
 }
 

@@ -38,13 +38,8 @@ export interface Member {
   /** The settings files that exist. */
   readonly inputs: ReadonlyArray<string>
   readonly neighbors: Neighbors.Neighbors
-  readonly previews: PreviewSettings
-}
-
-export interface PreviewSettings {
-  /** The environments that are deployed as previews. */
-  readonly environments: ReadonlyArray<string>
-  readonly kvBytes?: number | undefined
+  /** The project's name. */
+  readonly project: string
 }
 
 export interface Project {
@@ -55,10 +50,11 @@ export interface Project {
   readonly functions: ReadonlyArray<Member>
   /** The globs that match no function. */
   readonly unmatched: ReadonlyArray<string>
-  readonly previews: PreviewSettings
+  /** The limit of each namespace in a copy. */
+  readonly kvBytes: number | undefined
 }
 
-interface Declaration extends Pick<Project, "directory" | "name" | "previews"> {
+interface Declaration extends Pick<Project, "directory" | "kvBytes" | "name"> {
   readonly globs: ReadonlyArray<string>
   readonly defaults: SettingsFile.SettingsFile
 }
@@ -93,28 +89,32 @@ const search = (path: string): { readonly directory?: string; readonly warnings:
 /** Warns about each `shoal.json` that `findMember` skips, in case it was meant to be a project's. */
 export const describeIgnored = (path: string): ReadonlyArray<string> => search(path).warnings
 
-const decodePreviews = (source: SettingsFile.Source, root: JsonText.Value): PreviewSettings => {
+const decodeKvSize = (source: SettingsFile.Source, root: JsonText.Value): number | undefined => {
   const found = root.fields?.get("previews")
-  if (found === undefined) return { environments: [] }
+  if (found === undefined) return undefined
+  const listed = found.fields?.get("environments")
+  if (listed !== undefined) {
+    const declared = [listed.value].flat().map((name) => `${JSON.stringify(name)}: {}`).join(", ")
+    const remedy = `delete it, and make sure that "defaults" has "environments": { ${declared} }`
+    throw SettingsFile.errorAt(
+      source,
+      listed.at,
+      `"previews.environments": every environment is isolated, so ${remedy}`
+    )
+  }
   SettingsFile.checkNames(source, found, Object.keys(Previews.fields))
   if (!Schema.is(Previews)(found.value)) {
-    const example = `{ "environments": ["staging"], "kvSize": "16MiB" }`
-    const expected = `an object such as ${example}, where an environment's name is ${ProjectNames.rule}`
-    throw SettingsFile.errorAt(source, found.at, `"previews": expected ${expected}`)
+    throw SettingsFile.errorAt(source, found.at, `"previews": expected an object such as { "kvSize": "64MiB" }`)
   }
 
-  const { environments = [], kvSize } = found.value
-  if (kvSize === undefined) return { environments }
+  const { kvSize } = found.value
+  if (kvSize === undefined) return undefined
   const kvBytes = Option.getOrElse(Option.flatMap(ByteSize.fromString(kvSize), ByteSize.toNumber), () => 0)
-  if (kvBytes > 0) return { environments, kvBytes }
+  if (kvBytes > 0) return kvBytes
   throw SettingsFile.errorAt(source, found.at, `"previews.kvSize": expected a size with a unit, such as 16MiB`)
 }
 
-const decodeDefaults = (
-  source: SettingsFile.Source,
-  root: JsonText.Value,
-  previews: PreviewSettings
-): SettingsFile.SettingsFile => {
+const decodeDefaults = (source: SettingsFile.Source, root: JsonText.Value): SettingsFile.SettingsFile => {
   const value = root.fields?.get("defaults") ?? { ...root, fields: new Map() }
   const { base, environments } = SettingsFile.decode(source, value, true)
   if ([base, ...environments.values()].some(({ name }) => name !== undefined)) {
@@ -126,8 +126,7 @@ const decodeDefaults = (
       ? fields
       : { ...fields, envFile: [fields.envFile].flat().map((name) => Path.resolve(source.file, "..", name)) }
   const anchored = Array.from(environments, ([name, fields]) => [name, anchor(fields)] as const)
-  const implied = [previewEnvironment, ...previews.environments].map((name) => [name, {}] as const)
-  return { source, root: value, base: anchor(base), environments: new Map([...implied, ...anchored]) }
+  return { source, root: value, base: anchor(base), environments: new Map([[previewEnvironment, {}], ...anchored]) }
 }
 
 const readDeclaration = (directory: string): Declaration => {
@@ -144,8 +143,7 @@ const readDeclaration = (directory: string): Declaration => {
   const name = required("name", ProjectJson.fields.name, ProjectNames.rule)
   const globs = required("functions", ProjectJson.fields.functions, `a list of paths or globs, such as ["fns/*"]`)
     .map((glob) => glob.trim().replaceAll("\\", "/"))
-  const previews = decodePreviews(source, root)
-  return { name, directory, globs, previews, defaults: decodeDefaults(source, root, previews) }
+  return { name, directory, globs, kvBytes: decodeKvSize(source, root), defaults: decodeDefaults(source, root) }
 }
 
 /** Git leaves a deleted function's directory behind if it has ignored files. */
@@ -203,7 +201,7 @@ const neighborsOf = ({ defaults }: Declaration, paths: ReadonlyArray<string>): N
 }
 
 const readMember = (
-  { defaults, directory: root, name: project, previews }: Declaration,
+  { defaults, directory: root, name: project }: Declaration,
   path: string,
   neighbors: Neighbors.Neighbors
 ): Member => {
@@ -232,7 +230,7 @@ const readMember = (
     declared: { ...merged, base: settings },
     inputs,
     neighbors,
-    previews
+    project
   }
 }
 
@@ -255,7 +253,7 @@ const read = (directory: string): Project => {
   }
 
   const unmatched = [...matches].flatMap(([glob, found]) => found.length === 0 ? [glob] : [])
-  return { name: declaration.name, directory, functions, unmatched, previews: declaration.previews }
+  return { name: declaration.name, directory, functions, unmatched, kvBytes: declaration.kvBytes }
 }
 
 const attempt = <A>(run: () => A): Effect.Effect<A, DeclarationError> =>

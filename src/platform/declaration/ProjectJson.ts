@@ -5,11 +5,7 @@ import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import { field, FunctionJson } from "./FunctionJson.ts"
 
 export const Previews = Schema.Struct({
-  environments: field(
-    Schema.Array(Schema.String.check(Schema.isPattern(ProjectNames.pattern))),
-    "The environments to deploy as previews, so that their calls, jobs, groups and data stay apart from production."
-  ),
-  kvSize: field(Schema.String, "How much of the key-value store each preview may use, such as `16MiB`.")
+  kvSize: field(Schema.String, "The limit of each key-value namespace in a preview or an environment, such as `64MiB`.")
 })
 
 export const ProjectJson = Schema.Struct({
@@ -22,5 +18,5 @@ export const ProjectJson = Schema.Struct({
     Schema.Struct(Struct.omit(FunctionJson.fields, ["$schema", "name"])),
     "Settings for every function. A function's own `function.json` takes precedence."
   ),
-  previews: field(Previews, "Settings for the project's previews.")
+  previews: field(Previews, "Settings for the project's previews and environments.")
 })

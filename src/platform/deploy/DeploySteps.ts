@@ -13,11 +13,13 @@ import type { Grant } from "../../contract/protocol/Grant.ts"
 import type * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import type * as StartupCheck from "../../contract/StartupCheck.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
 import * as ProgressStream from "../api/ProgressStream.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import { Catalog, type Deployment, type Stamp } from "../catalog/Catalog.ts"
+import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import { AdminDomain } from "../domains/AdminDomain.ts"
 import { Kv } from "../kv/Kv.ts"
 import * as Lazy from "../lazy/Lazy.ts"
@@ -154,6 +156,16 @@ const withOwner = Effect.fnUntraced(function*(settings: Settings): Effect.fn.Ret
   return { ...settings, options: { ...options, ...project && { project } } }
 })
 
+/** A node of 0.11.0 isolates only the copies that a project owns, and needs no more than their owner for that. */
+const gateEnvironment = Effect.fnUntraced(function*(settings: Settings) {
+  const { environment, ...options } = settings.options ?? {}
+  if (environment === undefined) return settings
+  const check = Effect.as(FeatureCheck.ensure(FeatureLevel.v10, `isolating the environment ${environment}`), settings)
+  return yield* options.project?.preview === undefined
+    ? check
+    : Effect.orElseSucceed(check, (): Settings => ({ ...settings, options }))
+})
+
 const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Settings) {
   const { donors, grant, isEmbedded = false, name } = requested
   const warnings: Array<string> = []
@@ -165,7 +177,9 @@ const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Se
     )
 
   yield* Permissions.require(grant, "functions", [name])
-  const { request: withVariables, warnings: overridden } = yield* DeployEnvironment.resolve(yield* withOwner(requested))
+  const { request: withVariables, warnings: overridden } = yield* DeployEnvironment.resolve(
+    yield* gateEnvironment(yield* withOwner(requested))
+  )
   yield* GroupDeploy.validate(withVariables, granted)
   const request = yield* VolumeDeploy.resolve(withVariables)
   const conflict = LocalPlacement.findConflict(name, request.options)

@@ -41,6 +41,8 @@ export interface Parts {
   readonly now: () => number
   /** Whether the catalog knows that the store exists. Until then, a lost store could be mistaken for a new one. */
   readonly isRecorded: () => boolean
+  /** Whether a namespace belongs to a preview or an environment. */
+  readonly isExpendable: (namespace: string) => boolean
 }
 
 type Answer = Exit.Exit<ReadonlyArray<Result>, KvError>
@@ -59,6 +61,16 @@ export const sizeOf = (write: Write): number => {
   )
   const keys = [...write.checks, ...write.writes].map(({ key }) => 256 + 3 * key.length)
   return [...contents, ...keys].reduce((sum, size) => sum + size, 4096)
+}
+
+const namespacesIn = (submissions: ReadonlyArray<Submission>): ReadonlySet<string> => {
+  const namespaces = new Set<string>()
+  for (const { writes } of submissions) {
+    for (const write of writes) {
+      for (const { namespace } of write._tag === "Commit" ? write.writes : [write]) namespaces.add(namespace)
+    }
+  }
+  return namespaces
 }
 
 export class Primary {
@@ -120,10 +132,11 @@ export class Primary {
    * primary that is cut off changes nothing. Without submissions, the batch sweeps. */
   #write(submissions: ReadonlyArray<Submission>): Effect.Effect<Drafted, KvError> {
     return this.exclusively(Effect.gen({ self: this }, function*() {
-      const { fullNode, layout: { id: term }, parts: { local, maxBytes, now, store } } = this
+      const { fullNode, layout: { id: term }, parts: { isExpendable, local, maxBytes, now, store } } = this
       const blobs = submissions.flatMap(({ writes }) => writes.flatMap((write) => this.#uploaded(write)))
       const sweeps = submissions.length === 0
-      const conditions = { term, now: now(), maxBytes, fullNode, blobs }
+      const expendable = [...namespacesIn(submissions)].filter(isExpendable)
+      const conditions = { term, now: now(), maxBytes, fullNode, blobs, expendable }
 
       const drafted = yield* local.disk.draft({ ...conditions, submissions, sweeps })
       const { batch } = drafted

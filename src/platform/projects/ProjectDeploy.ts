@@ -60,17 +60,18 @@ const renewPreview = (
   return ms === null ? record : { ...record, lifetime: { ms, endsAt: now + ms } }
 }
 
+const openCopy = Effect.fnUntraced(function*(found: Record, request: ProjectPlan.Request, { head }: ProjectPlan.Plan) {
+  const { isRemoved: _, ...record } = found
+  const renewed = yield* Projects.replace(found, renewPreview(record, request, yield* Clock.currentTimeMillis))
+  const limited = yield* PreviewLimit.apply(renewed, Description.versionsIn(head), request.kvBytes)
+  return yield* Projects.replace(renewed, limited)
+})
+
 /** The step opens first, so that a rollback after an interruption does not undo the deploy before this one. */
 const open = Effect.fnUntraced(function*(found: Record, request: ProjectPlan.Request, plan: ProjectPlan.Plan) {
+  if (!ProjectRecord.hasHistory(found)) return found
   const { isRemoved: _, ...record } = found
   const at = yield* Clock.currentTimeMillis
-  if (record.owner.preview !== undefined) {
-    const renewed = yield* Projects.replace(found, renewPreview(record, request, at))
-    return yield* Projects.replace(
-      renewed,
-      yield* PreviewLimit.apply(renewed, Description.versionsIn(plan.head), request.kvBytes)
-    )
-  }
 
   // If the single deploys since the last revision are all that this commit changes, they get its label.
   const label = { at, ...request.commit && { commit: request.commit } }
@@ -92,9 +93,10 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
   starter: StartupCheck.Starter | undefined
 ) {
   const catalog = yield* Catalog
-  const found = yield* Projects.lock(owner)
-  const planned = yield* ProjectPlan.make(found, request)
+  const locked = yield* Projects.lock(owner)
+  const planned = yield* ProjectPlan.make(locked, request)
   const { changes, head, leftBehind, log, removals, updates, warnings } = planned
+  const found = owner.preview === undefined ? locked : yield* openCopy(locked, request, planned)
   const opened = yield* open(found, request, planned)
   // Publishing reports any code that is lost.
   const renew = Effect.forEach(updates, ({ manifest }) => Effect.ignore(catalog.bundlePath(manifest.bundle)))
@@ -108,7 +110,7 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
     Effect.tap(ProjectSwitch.start),
     Effect.tapError((error) => {
       const isInterrupted = error._tag === "NotStarted" && error.reason === "closed"
-      return owner.preview === undefined && !isInterrupted ? Projects.replace(opened, found) : Effect.void
+      return isInterrupted ? Effect.void : Projects.replace(opened, found)
     })
   )
 

@@ -66,7 +66,7 @@ const has = (version: KvNames.Version | undefined, { namespace }: Use): boolean 
 const isIn = ({ functions }: Description.Description, use: Use): boolean =>
   has(functions.get(use.function)?.manifest, use)
 
-/** The project now and before each step of its history, newest first. An environment has no history. */
+/** The project now and before each step of its history, newest first. */
 interface States {
   readonly live: Description.Description
   readonly past: ReadonlyArray<Description.Description>

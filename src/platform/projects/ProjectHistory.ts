@@ -68,7 +68,7 @@ export const append = Effect.fnUntraced(function*(record: Record, log: ReadonlyA
 
 /** Completes the unfinished step, which has led to this description. */
 export const finish = Effect.fnUntraced(function*(record: Record, description: Description.Description) {
-  if (record.owner.preview !== undefined) return record
+  if (!ProjectRecord.hasHistory(record)) return record
   const pages = record.head !== undefined && Description.logOf(yield* head(record), description).length === 0
     ? record.head
     : yield* ProjectPages.writeHead(record, Description.logOf(description, Description.empty))

@@ -3,12 +3,13 @@ import * as Array from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
+import { hash } from "node:crypto"
 import * as Manifest from "../../contract/Manifest.ts"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Kind from "../catalog/Kind.ts"
-import { type Page, pageKind, type ProjectRecord, stored, type Undo } from "./ProjectRecord.ts"
+import { hasHistory, type Page, pageKind, type ProjectRecord, stored, type Undo } from "./ProjectRecord.ts"
 
 type Log = ReadonlyArray<Undo>
 
@@ -17,8 +18,15 @@ const pageLength = Kind.maxLength - 200
 /** The IDs must fit in the project's record. */
 const maxPages = 4000
 const domainsPerEntry = 20
+const maxKeyLength = 56
 
-const nameOf = (project: string, id: number): Manifest.FunctionName => Manifest.FunctionName.make(`${project}--${id}`)
+/** An environment's key can be too long for the name of a value. */
+const nameOf = (key: string, id: number): Manifest.FunctionName => {
+  const prefix = key.length <= maxKeyLength ? key : hash("sha256", key).slice(0, maxKeyLength)
+  return Manifest.FunctionName.make(`${prefix}--${id}`)
+}
+
+const keyOf = ({ owner }: ProjectRecord): string => ProjectNames.keyOf(owner)
 
 const lengthOf = (value: Log | Undo): number => JSON.stringify(value).length + 1
 
@@ -32,7 +40,8 @@ export const usedBy = ({ head = [], revisions }: ProjectRecord): ReadonlyArray<n
   ...head
 ]
 
-export const read = Effect.fnUntraced(function*({ owner: { name } }: ProjectRecord, ids: ReadonlyArray<number>) {
+export const read = Effect.fnUntraced(function*(record: ProjectRecord, ids: ReadonlyArray<number>) {
+  const name = keyOf(record)
   const catalog = yield* Catalog
   const pages = Option.all(yield* Effect.forEach(ids, (id) => catalog.value(pageKind, nameOf(name, id))))
   if (Option.isSome(pages)) return pages.value.flatMap(({ entries }) => entries)
@@ -44,7 +53,7 @@ export const readStored = Effect.fnUntraced(function*(record: ProjectRecord) {
   const catalog = yield* Catalog
   const pages = yield* Effect.forEach(
     usedBy(record),
-    (id) => catalog.value(stored.page.kind, nameOf(record.owner.name, id))
+    (id) => catalog.value(stored.page.kind, nameOf(keyOf(record), id))
   )
   return Array.getSomes(pages)
 })
@@ -88,7 +97,7 @@ export const write = Effect.fnUntraced(function*(record: ProjectRecord, log: Log
   let id = 0
   for (const entries of pages) {
     while (used.has(id)) id++
-    yield* put({ project: record.owner.name, id, entries })
+    yield* put({ project: keyOf(record), id, entries })
     ids.push(id++)
   }
   return ids
@@ -96,15 +105,15 @@ export const write = Effect.fnUntraced(function*(record: ProjectRecord, log: Log
 
 /** Like `write`, but reuses the head's well-filled pages, so that a small change to a large project writes little. */
 export const writeHead = Effect.fnUntraced(function*(record: ProjectRecord, log: Log) {
-  const keyOf = ({ before, domains, name }: Undo): string =>
+  const identityOf = ({ before, domains, name }: Undo): string =>
     JSON.stringify([name, typeof before === "string" ? before : before.version, domains])
-  const rest = new Map(log.map((entry) => [keyOf(entry), entry]))
+  const rest = new Map(log.map((entry) => [identityOf(entry), entry]))
   const reused: Array<number> = []
   for (const id of record.head ?? []) {
     const entries = yield* read(record, [id])
-    const isCurrent = entries.every((entry) => entry.before !== "erased" && rest.has(keyOf(entry)))
+    const isCurrent = entries.every((entry) => entry.before !== "erased" && rest.has(identityOf(entry)))
     if (!isCurrent || lengthOf(entries) < pageLength / 2) continue
-    for (const entry of entries) rest.delete(keyOf(entry))
+    for (const entry of entries) rest.delete(identityOf(entry))
     reused.push(id)
   }
   return [...reused, ...yield* write(record, [...rest.values()])]
@@ -112,10 +121,10 @@ export const writeHead = Effect.fnUntraced(function*(record: ProjectRecord, log:
 
 /** Empties the pages that the record does not use, which frees their code. Call it with the lock held. */
 export const sweep = Effect.fnUntraced(function*(record: ProjectRecord) {
-  if (record.owner.preview !== undefined) return
+  if (!hasHistory(record)) return
   const used = new Set(usedBy(record))
   for (const [, page] of yield* (yield* Catalog).values(pageKind)) {
-    if (page.project === record.owner.name && page.entries.length > 0 && !used.has(page.id)) {
+    if (page.project === keyOf(record) && page.entries.length > 0 && !used.has(page.id)) {
       yield* put({ ...page, entries: [] })
     }
   }
@@ -137,7 +146,8 @@ export const erase = Effect.fnUntraced(function*(name: string, version?: string)
     const without = (entry: Undo): Undo => {
       if (typeof entry.before === "string" || !holds(name, version)(entry)) return entry
       // A revision does not need a removed function that the project adopted only later.
-      const isOwn = ProjectNames.isSame(entry.before.options?.project, { name: page.project })
+      const owner = entry.before.options?.project
+      const isOwn = owner !== undefined && ProjectNames.keyOf(owner) === page.project
       return isOwn || version !== undefined ? withoutManifest(entry) : { ...entry, before: "absent" }
     }
     yield* catalog.update(

@@ -54,7 +54,7 @@ const checkName = Effect.fnUntraced(function*(owner: ProjectNames.Owner, name: s
   const named = ProjectNames.previewOf(name)
   if (owner.preview === undefined ? named !== undefined : !ProjectNames.isSame(named, owner)) {
     return yield* AdminError.badRequest(
-      `rename ${name}: the functions of a preview, and no others, are named FUNCTION--PREVIEW--PROJECT`
+      `rename ${name}: the functions of a project's copies, and no others, are named FUNCTION--COPY--PROJECT`
     )
   }
 
@@ -68,9 +68,9 @@ const checkName = Effect.fnUntraced(function*(owner: ProjectNames.Owner, name: s
   }
 
   const other = live.options?.project
-  const isFree = other === undefined && owner.preview === undefined
+  const isFree = other === undefined && (owner.preview === undefined || live.options?.environment === owner.preview)
   if (takeOver || isFree || ProjectNames.isSame(other, owner)) return
-  const whose = other === undefined ? "exists outside this preview" : `belongs to ${ProjectNames.describe(other)}`
+  const whose = other === undefined ? "exists outside this copy" : `belongs to ${ProjectNames.describe(other)}`
   return yield* AdminError.of("function-taken", `${name} ${whose}: rename yours, or deploy with --take-over`)
 })
 
@@ -134,6 +134,13 @@ const warnOfPromotion = ({ preview }: ProjectRecord.ProjectRecord["owner"]): str
   `${preview} was a plain preview, and keeps the data and the variables of \`shoal env\` that any token for ` +
   `previews gave it. To start clean, run \`shoal remove --preview ${preview}\` and deploy again`
 
+/** Only the request says whether a copy is an environment, because not every token may deploy one. */
+const inCopy = (declared: ProjectSchemas.Declared, { isEnvironment, preview }: Request): ProjectSchemas.Declared => {
+  if (preview === undefined) return declared
+  const { environment: _, ...options } = declared.options ?? {}
+  return { ...declared, options: isEnvironment === true ? { ...options, environment: preview } : options }
+}
+
 export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord, request: Request) {
   const { owner } = record
   if (record.isEnvironment && request.isEnvironment !== true) {
@@ -144,7 +151,8 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
 
   const functions = yield* Effect.forEach(
     request.functions,
-    (each) => Effect.map(DomainDeploy.parseAll(each.domains ?? []), (domains) => ({ ...each, domains }))
+    (each) =>
+      Effect.map(DomainDeploy.parseAll(each.domains ?? []), (domains) => ({ ...inCopy(each, request), domains }))
   )
   const names: ReadonlyArray<string> = functions.map(({ name }) => name)
   const duplicate = findDuplicate(names) ?? findDuplicate(functions.flatMap(({ domains }) => domains))
@@ -156,10 +164,10 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
   for (const name of names) yield* checkName(owner, name, request.takeOver === true)
   const before = yield* Projects.observe(owner, names)
   const gone = [...before.functions].filter(([name]) => !names.includes(name))
-  const prunes = request.prune === true || owner.preview !== undefined
+  const isLasting = owner.preview === undefined || request.isEnvironment === true
+  const prunes = request.prune === true || !isLasting
   const removals = prunes ? gone.map(([name]) => name) : []
   const declared = new Map(functions.flatMap(({ domains, name }) => domains.map((domain) => [domain, name])))
-  const isLasting = owner.preview === undefined || request.isEnvironment === true
   const wanted = { versions: functions, domains: declared }
   const losses = isLasting && request.startEmpty !== true
     ? yield* ProjectGuard.findLosses(record, { live: before, after: wanted, removed: removals })

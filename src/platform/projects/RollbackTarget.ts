@@ -1,5 +1,6 @@
 /** Chooses the revision that a rollback returns to, and the part of the project that it may change. */
 import * as Effect from "effect/Effect"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as Values from "../stored/Values.ts"
 import * as Description from "./Description.ts"
@@ -27,7 +28,7 @@ export interface Target {
 }
 
 const reject = ({ owner }: Record, problem: string): AdminError.AdminError =>
-  AdminError.of("no-version", `the project ${owner.name} ${problem}`)
+  AdminError.of("no-version", `${ProjectNames.describe(owner)} ${problem}`)
 
 /** A log also has the functions that only gained or lost a domain, so it is compared with the deploy's result. */
 const scopeOf = Effect.fnUntraced(function*(record: Record, pages: ReadonlyArray<number>) {
@@ -67,7 +68,9 @@ const undoLatestDeploy = Effect.fnUntraced(function*(record: Record) {
 /** By default, a rollback undoes an interrupted deploy, finishes an interrupted rollback, or undoes the latest deploy
  * that changed something. */
 export const choose = Effect.fnUntraced(function*(record: Record, wanted: number | undefined) {
-  if (record.isRemoved) return yield* reject(record, "has no history; `shoal projects` lists the projects")
+  if (record.isRemoved || !ProjectRecord.hasHistory(record)) {
+    return yield* reject(record, "has no history; `shoal projects` lists the projects")
+  }
 
   const known = ProjectRecord.reachable(record)
   if (wanted !== undefined) {

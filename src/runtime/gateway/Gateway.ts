@@ -5,6 +5,7 @@
  * Invariants: F1 (every accepted call ends exactly once), F3 (`drain` loses no accepted call), M5 (queues, tables and
  * timers are bounded). */
 import type { ControlLink, GatewayApi } from "../../contract/LinkApi.ts"
+import * as Copy from "../../contract/protocol/Copy.ts"
 import type * as Executor from "../../contract/protocol/Executor.ts"
 import type * as Link from "../../contract/protocol/Link.ts"
 import { LogThrottle } from "../../library/actor/LogThrottle.ts"
@@ -265,7 +266,7 @@ const makeCleanup = (
 ): Cleanup =>
   new Cleanup(dispatcher, [
     ({ names }) => metrics.retain(names),
-    ({ versions }) => listeners.retainPreviews(versions.flatMap(({ options }) => options?.project ?? [])),
+    ({ versions }) => listeners.retainCopies(versions.flatMap((version) => Copy.of(version) ?? [])),
     ({ versions }) =>
       void dispatcher.local.executor.retainCompiled?.(versions).catch(({ message }: Error) =>
         dispatcher.local.log("warn", "cannot delete the compiled code of a removed version", { cause: message })
@@ -461,7 +462,7 @@ const startServing = async (parts: Parts, { bound, data, http, publicListeners }
   const { connectionLimit, link, listener, listeners, peers, dispatcher, sweeper } = parts
   const local = await listeners.openLocal()
   dispatcher.local.env = InstanceStart.serverEnv(urlOf(local))
-  dispatcher.local.previewUrl = async (preview) => urlOf(await listeners.openPreview(preview))
+  dispatcher.local.copyUrl = async (copy) => urlOf(await listeners.openCopy(copy))
 
   let served = http
   const serve = (address: Listener): Listener => {

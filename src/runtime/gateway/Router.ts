@@ -2,8 +2,8 @@
  * read until its route is known.
  *
  * Invariants: F1 (every accepted call ends exactly once: it is either rejected here or handed on). */
+import * as Copy from "../../contract/protocol/Copy.ts"
 import * as HeaderBlock from "../../contract/protocol/HeaderBlock.ts"
-import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as Clock from "../../os/Clock.ts"
 import type { Route } from "../../platform/domains/DomainRecord.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
@@ -234,7 +234,7 @@ export class Router {
     const isPublic = exchange.connection?.ingress !== undefined
     const host = hostOf(exchange)
     const resolution = isPublic ? this.routes.resolveDomain(host, url) : this.routes.resolve(host, url)
-    const target = resolution === "not-found" ? undefined : this.#inPreview(exchange, resolution)
+    const target = resolution === "not-found" ? undefined : this.#inCopy(exchange, resolution)
     if (headers.origin !== undefined) {
       exchange.readable = Cors.headers(this.#grants, { name: target?.name ?? "", origin: headers.origin })
     }
@@ -272,22 +272,20 @@ export class Router {
         })
       }
       if (manifest !== "not-found") return this.#admit(exchange, { target, manifest, counted: undefined, arrivedAt })
-      this.#reject(exchange, arrivedAt, "not-found", { message: "no such function" })
+
+      const copy = exchange.connection?.copy
+      const message = copy === undefined
+        ? "no such function"
+        : `no such function in ${Copy.describe(copy)}; deploy it there, or call production by its URL`
+      this.#reject(exchange, arrivedAt, "not-found", { message })
     })
   }
 
-  /** Sends a preview's call to its own copy of the function. Only functions outside the project are shared. */
-  #inPreview({ connection }: Exchange.Exchange<Exchange.ResponseSink>, target: Match | undefined): Match | undefined {
-    const preview = connection?.preview
-    if (preview === undefined || target === undefined) return target
-    if (ProjectNames.isSame(ProjectNames.previewOf(target.name), preview)) return target
-
-    const { entries } = this.functions
-    const name = ProjectNames.qualify(preview, target.name)
-    const original = entries.get(target.name)
-    const isShared = original !== undefined && original.live?.options?.project?.name !== preview.name &&
-      !entries.has(name)
-    return isShared ? target : { ...target, name }
+  /** Keeps the calls of a preview or an environment away from production. */
+  #inCopy({ connection }: Exchange.Exchange<Exchange.ResponseSink>, target: Match | undefined): Match | undefined {
+    const copy = connection?.copy
+    if (copy === undefined || target === undefined) return target
+    return { ...target, name: Copy.resolve(copy, target.name, (name) => this.functions.entries.get(name)?.live) }
   }
 
   #choose(

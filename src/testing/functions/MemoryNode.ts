@@ -84,6 +84,12 @@ export class MemoryNode {
     return this
   }
 
+  /** Advances the time with the schedules stopped. They begin again at its end. */
+  async advanceUnscheduled(ms: number): Promise<void> {
+    for (const stop of this.#schedules) stop()
+    await this.timeline.advance(ms).finally(() => this.jumpTo(this.timeline.now()))
+  }
+
   /** Sets the clock without running anything. The schedules begin again from there. */
   jumpTo(time: number): void {
     this.timeline.skew.offset += time - this.timeline.now()

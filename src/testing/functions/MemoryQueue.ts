@@ -167,7 +167,8 @@ export class MemoryQueue {
     if (this.#started.round !== round) this.#started = { round, attempts: 0 }
     for (const entry of lane.due) {
       if (this.isClosed || lane.running >= JobPolicy.concurrency(entry.version)) return
-      if (++this.#started.attempts > maxAttempts) {
+      // A schedule's runs are bounded by the time.
+      if (entry.record.schedule === undefined && ++this.#started.attempts > maxAttempts) {
         this.#giveUp(entry.version, entry.record.path, `${maxAttempts} jobs ran in one advance of the time`)
       }
       lane.due.delete(entry)

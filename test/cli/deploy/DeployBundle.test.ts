@@ -49,6 +49,18 @@ describe("An environment", () => {
     assert.deepStrictEqual([preview.domains, preview.options.secrets], [[], undefined])
   })
 
+  it("gets a credential file only if its own settings list it", async () => {
+    const key = { private_key: "-----BEGIN PRIVATE KEY-----" }
+    const withKey = (staging: object) =>
+      bundle({
+        "index.js": `import key from "./account.json"\nexport default () => Response.json(key)`,
+        "account.json": key,
+        "function.json": { files: ["account.json"], environments: { staging } }
+      }, { environment: "staging" })
+    assert.match(await Projects.failure(withKey({})), /account\.json.* may hold production's credentials/)
+    assert.strictEqual((await withKey({ files: ["account.json"] })).name, "shop-staging")
+  })
+
   it("is named after the project if function.json has no name", async () => {
     const unnamed = { ...files, "function.json": { environments: { staging: {} } } }
     assert.strictEqual((await bundle(unnamed, { environment: "staging" })).name, "shop-staging")

@@ -11,7 +11,8 @@ afterAll(projects.close)
 const lambda = "exports.get = async () => ({ body: process.env.DRY_RUN })"
 const translate = async (files: Projects.Files) => {
   const directory = projects.write({ "a.js": lambda, ...files })
-  const inEnvironment = async (name: string) => (await Effect.runPromise(FunctionSettings.read(directory, name))).fields
+  const inEnvironment = async (name: string) =>
+    (await Effect.runPromise(FunctionSettings.read(directory, { environment: name }))).fields
   return { directory, inEnvironment, ...await projects.init(directory) }
 }
 const serverless = (functions: object, rest: object = {}) => translate({ "serverless.json": { functions, ...rest } })

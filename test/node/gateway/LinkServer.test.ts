@@ -72,6 +72,7 @@ const setup = Effect.gen(function*() {
         restore: () => Effect.never
       },
       isRemoved: () => false,
+      isInEnvironment: () => false,
       repairBundle: (digest) =>
         digest === manifest.bundle ? Effect.succeed(true) : Effect.fail(new NoCopy({ detail: "nobody has it" })),
       bundlePath: (digest) =>

@@ -67,9 +67,9 @@ beforeAll(async () => {
   cluster = await LocalCluster.start(1)
   browser = await Browser.start()
   await Visit.deploy(node(), "loner", `export default () => new Response()`)
-  const previews = { environments: ["staging"] }
+  const defaults = { group: "shop", environments: { staging: {} } }
   await deploy({
-    "shoal.json": JSON.stringify({ name: "shop", functions: ["fns/*"], previews, defaults: { group: "shop" } }),
+    "shoal.json": JSON.stringify({ name: "shop", functions: ["fns/*"], defaults }),
     "fns/cart/function.json": JSON.stringify({ kv: ["CARTS"] }),
     "fns/cart/index.js": cart("first")
   }, "--environment=staging")

@@ -14,16 +14,18 @@ const files = {
   "shoal.json": JSON.stringify({
     name: "shop",
     functions: ["fns/*"],
-    defaults: { group: "shop", environments: { qa: {} } },
-    previews: { environments: ["staging"], kvSize: "100kB" }
+    defaults: { group: "shop", environments: { qa: {}, staging: {} } },
+    previews: { kvSize: "100kB" }
   }),
   "fns/site/index.html": "<h1>Shop</h1>",
   "fns/pay/index.mjs": `export const handler = async (event) => ({ statusCode: 200, body: "paid" })`,
+  "fns/pay/function.json": JSON.stringify({ schedule: "0 0 1 1 *" }),
   "fns/users/function.json": JSON.stringify({ kv: ["DATA"], domains: ["users.test"] }),
   "fns/users/index.js": `export default async (request, { DATA }, context) => {
     const action = new URL(request.url).pathname.split("/").pop()
     if (action === "deny") return new Response("", { status: 401 })
     if (action === "seed") await context.enqueue("users", "", { idempotencyKey: "first" })
+    else if (action === "again") await context.enqueue("users")
     else if (action === "fill") return new Response(await DATA.put("large", "x".repeat(200000)).catch((error) => error.code))
     else if (action === "late") context.waitUntil(new Promise((done) => setTimeout(done, 3000)).then(() => DATA.put("late", "1")))
     else if (request.method === "POST") await DATA.increment("jobs")
@@ -43,6 +45,14 @@ const seed = async (name: string) => {
   await call(`/function/${name}/seed`)
   await waitUntil(`${name} has run its job`, async () => await call(`/function/${name}`) === "1")
 }
+const findingsOn = async (words: string) =>
+  JSON.parse(await call("/system/doctor")).findings.filter(({ text }: { text: string }) => text.includes(words))
+const killJob = async (name: string) => {
+  const find = async () => (await findingsOn("dead job")).filter(({ text }: { text: string }) => text.includes(name))
+  await node().call(`/async-function/${name}/deny`, { method: "POST" })
+  await waitUntil("the job is dead", async () => (await find()).length > 0)
+  return find()
+}
 
 beforeAll(async () => {
   cluster = await LocalCluster.start(1)
@@ -59,33 +69,59 @@ it("prints a single deploy's warnings and files, and labels the revision with it
   expect(await run("projects shop")).toMatch(/1 .* live +[0-9a-f]{7} Launch$/m)
 })
 
-it("isolates an environment on request, and otherwise says what it shares", async () => {
-  expect(await run("deploy --environment qa --dry-run")).toMatch(/not isolated: calls and jobs .* group shop/)
-  expect((await attempt("deploy fns/users --environment staging")).code).toBe(2)
+it("gives an environment its own jobs, schedules, revisions and alerts", async () => {
   await run("deploy --environment staging")
   await seed("users--staging--shop")
   expect(await call("/function/users")).toBe("null")
+  expect(await run("schedules")).toContain("pay--staging--shop")
+
+  write(cwd, { "fns/site/index.html": "<h1>Next</h1>" })
+  await run("deploy fns/site --environment staging")
+  await run("deploy --environment staging")
+  write(cwd, { "fns/site/index.html": files["fns/site/index.html"] })
+  expect(await call("/function/site--staging--shop/")).toContain("Next")
+  expect(await run("projects shop --environment staging")).toMatch(/^2 .* live/m)
+  await run("rollback --project shop --environment staging --to 1")
+  expect(await call("/function/site--staging--shop/")).toContain("Shop")
+  expect(await run("projects shop")).toMatch(/^1 .* live/m)
+
+  expect(await killJob("users--staging--shop")).toMatchObject([{ isWell: false }])
+  await run("remove --environment staging --yes")
+  expect(await call("/system/kv/namespaces")).not.toContain("staging")
 })
 
-it("limits a preview's data, and reports its dead job as a warning", async () => {
-  expect(await call("/function/users--staging--shop/fill")).toBe("full")
+it("keeps the names and the data of an environment that runs as FUNCTION-ENVIRONMENT", async () => {
+  write(cluster.folder, { "users-qa/index.js": files["fns/users/index.js"].replace(`"users"`, `"users-qa"`) })
+  await run("deploy ../users-qa --name users-qa --kv DATA")
+  await seed("users-qa")
+
+  expect(await run("deploy --environment qa")).toContain("deployed the project shop-qa")
+  await node().call("/function/users-qa/again")
+  await waitUntil("the copy has run its job", async () => await call("/function/users-qa") === "2")
+  expect(await call("/function/users")).toBe("null")
+  expect(await run("functions --environment qa")).toMatch(/pay-qa[^]*site-qa[^]*users-qa/)
+  await run("remove --environment qa --yes")
+})
+
+it("limits a preview's data, runs none of its schedules, and reports its dead job as a warning", async () => {
+  await run("deploy --preview pr-1")
+  expect(await run("schedules")).not.toContain("pr-1")
+  expect(await call("/function/users--pr-1--shop/fill")).toBe("full")
   expect(await call("/function/users/fill")).toBe("")
 
-  await node().call("/async-function/users--staging--shop/deny", { method: "POST" })
-  await waitUntil("the job is dead", async () => (await call("/system/doctor")).includes("dead job"))
-  const findings: ReadonlyArray<{ text: string }> = JSON.parse(await call("/system/doctor")).findings
-  expect(findings.filter(({ text }) => text.includes("dead job"))).toMatchObject([{ check: "previews", isWell: true }])
-  expect(findings.filter(({ text }) => text.includes("was rejected"))).toMatchObject([{ check: "previews" }])
+  expect(await killJob("users--pr-1--shop")).toMatchObject([{ check: "previews", isWell: true }])
+  expect(await findingsOn("was rejected")).toMatchObject([{ check: "previews" }])
 })
 
 it("leaves nothing of a removed preview, not even a late write or an idempotency key", async () => {
-  await call("/function/users--staging--shop/late")
-  await run("remove --preview staging")
+  await seed("users--pr-1--shop")
+  await call("/function/users--pr-1--shop/late")
+  await run("remove --preview pr-1")
   await setTimeout(3500)
-  expect(await call("/system/kv/namespaces")).not.toContain("staging")
+  expect(await call("/system/kv/namespaces")).not.toContain("pr-1")
 
-  await run("deploy --environment staging")
-  await seed("users--staging--shop")
+  await run("deploy --preview pr-1")
+  await seed("users--pr-1--shop")
 })
 
 it("stops at a renamed directory, and keeps the data with the setting that it prints", async () => {

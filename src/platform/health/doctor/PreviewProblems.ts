@@ -13,8 +13,8 @@ export type Find = (problem: Check.Problem) => ProjectNames.Owner | undefined
 export const find: Effect.Effect<Find, never, Catalog> = Effect.gen(function*() {
   const records = yield* (yield* Catalog).list
   const previews = new Map<string, ProjectNames.Owner>(records.flatMap((record) => {
-    const owner = CatalogState.liveOf(record)?.options?.project
-    return owner?.preview === undefined ? [] : [[ProjectNames.keyOf(owner), owner]]
+    const { environment, project: owner } = CatalogState.liveOf(record)?.options ?? {}
+    return owner?.preview === undefined || environment !== undefined ? [] : [[ProjectNames.keyOf(owner), owner]]
   }))
   if (previews.size === 0) return () => undefined
 
@@ -47,7 +47,7 @@ export const demote = (results: Check.Results, findPreview: Find): Check.Results
     return owner === undefined || !Check.isProblem(result) ? result : Check.warning(
       "previews",
       Check.identityOf(result),
-      `in ${ProjectNames.describe(owner)}, ${Check.describe(result)}`,
+      `in the preview ${owner.preview} of ${owner.name}, ${Check.describe(result)}`,
       result.remedy
     )
   })

@@ -17,6 +17,8 @@ export interface Conditions {
   readonly term: string
   readonly now: number
   readonly maxBytes: number
+  /** The namespaces of previews and environments, which must leave the store's last part to production. */
+  readonly expendable?: ReadonlyArray<string>
   /** A holder whose disk is nearly full. */
   readonly fullNode: string | undefined
   /** The blobs that every holder has. */
@@ -38,6 +40,7 @@ interface Attempt {
   readonly owner?: string | undefined
 }
 
+const expendableShare = 0.75
 const receiptMs = 3_600_000
 /** A session's receipt is rewritten in every batch, but renewed only this often. Each renewal moves it in an index, which
  * adds a page to the sync. */
@@ -290,7 +293,7 @@ export class Draft {
   }
 
   #replace(write: Single, old: Row | undefined, row: Row): Result {
-    const { blobs, fullNode, maxBytes } = this.#conditions
+    const { blobs, expendable = [], fullNode, maxBytes } = this.#conditions
     const growth = Rows.bytesOf(row) - Rows.bytesOf(old)
     const { namespace } = write
     const limit = this.#limitOf(namespace)
@@ -308,10 +311,13 @@ export class Draft {
       return failure("full", `the disk of ${fullNode} is nearly full; free some space there`)
     }
     // A move has checked the size of its keys, and their receipts must fit too.
-    if (grows && this.#bytes + growth > maxBytes && this.#gate.state !== "loading") {
-      const remedy = "delete keys, or raise --kv-size on every node. `shoal kv status` names the largest namespaces"
-      return failure("full", `the store is full (${maxBytes} bytes); ${remedy}`)
+    const needed = grows && this.#gate.state !== "loading" ? this.#bytes + growth : 0
+    const remedy = "delete keys, or raise --kv-size on every node. `shoal kv status` names the largest namespaces"
+    if (needed > maxBytes * expendableShare && expendable.includes(namespace)) {
+      const message = `the rest of the store (${maxBytes} bytes) is reserved for production; ${remedy}`
+      return { ...failure("full", message), isOwnLimit: true }
     }
+    if (needed > maxBytes) return failure("full", `the store is full (${maxBytes} bytes); ${remedy}`)
     if (row.blob !== null && !blobs.includes(row.blob)) return { _tag: "Missing" }
 
     if (limit !== undefined) this.#growth.add({ namespace, keys: 0, bytes: growth })

@@ -52,7 +52,7 @@ export class LocalDispatch implements Owner<Call> {
   env: Readonly<Record<string, string>> = {}
   /** The commands that are running. A release command runs before the catalog has its version. */
   readonly tasks = new Set<{ readonly manifest: Link.Version }>()
-  previewUrl: Owner<Call>["previewUrl"] = () => Promise.reject(new Error("the gateway is not listening yet"))
+  copyUrl: Owner<Call>["copyUrl"] = () => Promise.reject(new Error("the gateway is not listening yet"))
   readonly secrets: SecretInjector
   readonly routes: Owner<Call>["routes"]
   readonly stopped: ReadonlyMap<string, string>

@@ -6,7 +6,7 @@
  * Invariants: F1 (every accepted call ends exactly once), M5 (every open connection has either a response in progress
  * or a timeout). */
 import type * as Net from "node:net"
-import type * as ProjectNames from "../../../contract/protocol/ProjectNames.ts"
+import type * as Copy from "../../../contract/protocol/Copy.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import * as CallError from "../dispatch/CallError.ts"
 import * as Caller from "./Caller.ts"
@@ -84,7 +84,7 @@ export class Connection implements ClientConnection {
   ingress: Ingress | undefined
   isLocal = false
   mayBePredecessor = false
-  preview: ProjectNames.Owner | undefined
+  copy: Copy.Copy | undefined
   /** The most recent response, which may still be in progress. */
   last: ResponseSink | undefined
   /** The exchange being handed from the fast path to `node:http`. */

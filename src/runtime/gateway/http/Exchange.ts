@@ -2,8 +2,8 @@
 import type * as Http from "node:http"
 import type * as Net from "node:net"
 import type { Writable } from "node:stream"
+import type * as Copy from "../../../contract/protocol/Copy.ts"
 import type { HeaderBlock } from "../../../contract/protocol/HeaderBlock.ts"
-import type * as ProjectNames from "../../../contract/protocol/ProjectNames.ts"
 import type { Release } from "../../../os/net/BufferLease.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import type { Body } from "../dispatch/Body.ts"
@@ -127,8 +127,8 @@ export interface ClientConnection {
   readonly isLocal?: boolean
   /** True if it came from this machine, on a socket that was taken over from another node. */
   readonly mayBePredecessor?: boolean
-  /** Set if the client is a function in this preview. */
-  readonly preview?: ProjectNames.Owner | undefined
+  /** Set if the client is a function in this copy. */
+  readonly copy?: Copy.Copy | undefined
   readonly peer: string
   /** Set if the connection arrived on a public listener. */
   readonly ingress?: Ingress | undefined

@@ -5,7 +5,7 @@
  * The local listener serves the same routes to the node's own instances, which know it as `SHOAL_SERVER`. It closes only
  * with the gateway. */
 import * as Net from "node:net"
-import * as ProjectNames from "../../../contract/protocol/ProjectNames.ts"
+import * as Copy from "../../../contract/protocol/Copy.ts"
 import { isLoopback } from "../../../library/membership/Loopback.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import { Connection } from "./Connection.ts"
@@ -127,7 +127,7 @@ interface Taken {
 interface Local {
   readonly server: Net.Server
   readonly address: Promise<Listener>
-  readonly preview: ProjectNames.Owner | undefined
+  readonly copy: Copy.Copy | undefined
 }
 
 export class Listeners {
@@ -153,7 +153,7 @@ export class Listeners {
     return (this.#options.listen ?? listen)(this.#options.server, "http", http)
   }
 
-  /** Opens the local listener. Call it once, before `openPreview`. Rejects with `ListenError`. */
+  /** Opens the local listener. Call it once, before `openCopy`. Rejects with `ListenError`. */
   async openLocal(): Promise<Listener> {
     // A custom `listen` opens no real port.
     const host = this.#options.listen === undefined ? await LocalHost.choose() : LocalHost.fallback
@@ -163,35 +163,35 @@ export class Listeners {
     return await this.#openLocal("", undefined)
   }
 
-  /** Each preview has a local listener of its own, by which the router recognizes its calls. Unlike a header or a path
+  /** Each preview and environment has a local listener of its own, by which the router recognizes its calls. Unlike a header or a path
    * prefix, a port works in any language and survives `new URL(path, SHOAL_SERVER)`. */
-  openPreview(preview: ProjectNames.Owner): Promise<Listener> {
-    const key = ProjectNames.keyOf(preview)
-    return this.#local.get(key)?.address ?? this.#openLocal(key, preview)
+  openCopy(copy: Copy.Copy): Promise<Listener> {
+    const key = Copy.keyOf(copy)
+    return this.#local.get(key)?.address ?? this.#openLocal(key, copy)
   }
 
-  #openLocal(key: string, preview: ProjectNames.Owner | undefined): Promise<Listener> {
+  #openLocal(key: string, copy: Copy.Copy | undefined): Promise<Listener> {
     const server = Net.createServer({ ...HttpServer.socketOptions, allowHalfOpen: true }, (socket) => {
       this.#options.server.emit("connection", socket)
       const connection = Connection.of(socket)
       if (connection === undefined) return
       connection.isLocal = true
-      connection.preview = preview
+      connection.copy = copy
     })
     this.#options.admit(server)
-    // A preview's address appears in the URLs of its requests.
-    const host = preview === undefined ? this.#localHost : LocalHost.another(this.#localHost)
+    // A copy's address appears in the URLs of its requests.
+    const host = copy === undefined ? this.#localHost : LocalHost.another(this.#localHost)
     const address = (this.#options.listen ?? listen)(server, "http", { host, port: 0 })
-    this.#local.set(key, { server, address, preview })
+    this.#local.set(key, { server, address, copy })
     address.catch(() => this.#closeLocal(key)) // The caller reports it.
     return address
   }
 
-  /** Closes the listeners of all other previews. */
-  retainPreviews(owners: ReadonlyArray<ProjectNames.Owner>): void {
-    const wanted = new Set(owners.map(ProjectNames.keyOf))
-    for (const [key, { preview }] of this.#local) {
-      if (preview !== undefined && !wanted.has(ProjectNames.keyOf(preview))) this.#closeLocal(key)
+  /** Closes the listeners of all other copies. */
+  retainCopies(copies: ReadonlyArray<Copy.Copy>): void {
+    const wanted = new Set(copies.map(Copy.keyOf))
+    for (const [key, { copy }] of this.#local) {
+      if (copy !== undefined && !wanted.has(Copy.keyOf(copy))) this.#closeLocal(key)
     }
   }
 

@@ -1,7 +1,7 @@
 /** Makes a request to the local listener name the HTTP listener instead.
  *
  * The local address identifies an instance, so it must not appear in the links that a function builds from its request.
- * It also changes at each restart, which a job's origin and its callback URL have to outlive. A preview keeps its own
+ * It also changes at each restart, which a job's origin and its callback URL have to outlive. A copy keeps its own
  * address, because the other one leads to production. */
 import type { Exchange, ResponseSink } from "./Exchange.ts"
 

@@ -1,8 +1,8 @@
 /** Starts one instance for an `InstancePool`: fetches its bundle and secrets, and makes room for it if necessary. */
 import * as DefaultEnv from "../../../contract/DefaultEnv.ts"
+import * as Copy from "../../../contract/protocol/Copy.ts"
 import * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
-import type * as ProjectNames from "../../../contract/protocol/ProjectNames.ts"
 import * as Clock from "../../../os/Clock.ts"
 import * as DevMode from "../../../os/DevMode.ts"
 import * as SystemError from "../../../os/SystemError.ts"
@@ -16,8 +16,8 @@ export interface Resources extends Clock.Clock {
   readonly executor: Executor.Executor
   /** Environment variables added to every function. */
   readonly env: Readonly<Record<string, string>>
-  /** Returns the URL at which the functions of a preview call each other. */
-  readonly previewUrl: (preview: ProjectNames.Owner) => Promise<string>
+  /** Returns the URL at which the functions of a preview or an environment call each other. */
+  readonly copyUrl: (copy: Copy.Copy) => Promise<string>
   readonly secrets: Pick<SecretInjector, "start">
   readonly volumes: {
     use<A extends Executor.Instance>(
@@ -101,15 +101,14 @@ export const serverEnv = (url: string): Resources["env"] => ({ SHOAL_SERVER: url
 export const defaultEnvOf = ({ options }: Link.Version): Resources["env"] =>
   DevMode.isOn || options?.workerd !== undefined ? {} : DefaultEnv.variables
 
-/** Returns the variables that keep a preview's calls within the preview, or undefined for any other version. */
-export const previewEnv = (
-  { previewUrl }: Pick<Resources, "previewUrl">,
-  { options }: Link.Version
+/** Returns the variables that keep a copy's calls within the copy, or undefined for a version in production. */
+export const copyEnv = (
+  { copyUrl }: Pick<Resources, "copyUrl">,
+  version: Link.Version
 ): Promise<Resources["env"]> | undefined => {
-  const project = options?.project
-  if (project?.preview === undefined) return undefined
-  const { preview } = project
-  return previewUrl(project).then((url) => ({ ...serverEnv(url), SHOAL_PREVIEW: preview }))
+  const copy = Copy.of(version)
+  if (copy === undefined) return undefined
+  return copyUrl(copy).then((url) => ({ ...serverEnv(url), ...copy.project && { SHOAL_PREVIEW: copy.name } }))
 }
 
 /** Retries once if the bundle was corrupt and could be repaired. */
@@ -120,8 +119,8 @@ export const run = async (
 ): Promise<Executor.Instance> => {
   const { executor } = resources
   const { limits, name, options, version } = manifest
-  const ofPreview = previewEnv(resources, manifest)
-  const inherited = ofPreview === undefined ? resources.env : await ofPreview
+  const ofCopy = copyEnv(resources, manifest)
+  const inherited = ofCopy === undefined ? resources.env : await ofCopy
   const env = { ...inherited, ...defaultEnvOf(manifest), ...manifest.env }
   const bundlePath = await resources.bundle(manifest)
   const routes = options?.health === undefined ? [] : [...resources.routes.values()]

@@ -13,7 +13,7 @@ import type * as Channel from "../../../os/Channel.ts"
 import * as Versions from "../../../platform/stored/Versions.ts"
 import type { Pool } from "../dispatch/Call.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
-import { defaultEnvOf, isInterrupted, previewEnv } from "../instances/InstanceStart.ts"
+import { copyEnv, defaultEnvOf, isInterrupted } from "../instances/InstanceStart.ts"
 import { OutputMask, OutputWatch } from "./OutputMask.ts"
 
 type Prepared = Pick<Executor.StartSpec, "env" | "volume">
@@ -115,7 +115,7 @@ export class TaskRelay {
 
     const use = async (values: Environment, masked: ReadonlyArray<string>) => {
       const env = {
-        ...await previewEnv(local, manifest) ?? local.env,
+        ...await copyEnv(local, manifest) ?? local.env,
         ...defaultEnvOf(manifest),
         ...manifest.env,
         ...values

@@ -1,0 +1,77 @@
+/** Turns a project's function into its copy in a preview or an environment.
+ *
+ * The copy inherits no domains, variables or secrets, and a preview no schedules. Its group and shared namespaces are
+ * its own, unless its settings name others. */
+import * as Record from "effect/Record"
+import { FunctionName } from "../../contract/Manifest.ts"
+import type { Options } from "../../contract/options/Options.ts"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
+import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
+import * as Project from "../../platform/declaration/Project.ts"
+import type { Target } from "./Target.ts"
+
+export interface MemberCopy extends Required<Target> {
+  readonly member: Project.Member
+}
+
+interface Bundle {
+  readonly domains: ReadonlyArray<string>
+  readonly options: Options
+}
+
+/** Returns undefined unless the target's functions are named after it. */
+export const of = ({ environment, owner }: Target, member: Project.Member): MemberCopy | undefined =>
+  owner.preview === undefined || environment === undefined ? undefined : { environment, owner, member }
+
+const isPreview = ({ environment }: MemberCopy): boolean => environment === Project.previewEnvironment
+
+const ownFields = ({ environment, member }: MemberCopy): FunctionJson.Decoded =>
+  member.declared.environments.get(environment) ?? {}
+
+/** Whether Wrangler's settings for previews apply. The environment can select other ones. */
+export const usesWranglerDefaults = (copy: MemberCopy): boolean => ownFields(copy).workerd?.environment === undefined
+
+/** Finds a function, group or namespace whose copy would have too long a name. */
+export const findTooLong = ({ member: { name, settings: { group, kv } }, owner }: MemberCopy): string | undefined =>
+  [name, group, ...Object.values(FunctionJson.bindingsOf(kv))]
+    .filter((name) => typeof name === "string")
+    .filter((name) => !KvNames.isFormer(name))
+    .map((name) => ProjectNames.qualify(owner, name))
+    .find((name) => name.length > 63)
+
+/** Returns the member to bundle. It keeps production's bindings for `isolate` to rename. */
+export const rename = (copy: MemberCopy): Project.Member => {
+  const { environment, member, owner } = copy
+  if (!member.declared.environments.has(environment)) return member
+
+  const { group, kv } = member.settings
+  const fields = {
+    kv,
+    group: group && ProjectNames.qualify(owner, group),
+    ...ownFields(copy),
+    name: FunctionName.make(ProjectNames.qualify(owner, member.name))
+  }
+  const environments = new Map([...member.declared.environments, [environment, fields]])
+  return { ...member, declared: { ...member.declared, environments } }
+}
+
+/** Works on the bundle, because routes and a Wrangler configuration also add schedules and namespaces. */
+export const isolate = <B extends Bundle>(copy: MemberCopy, bundle: B): B => {
+  const own = ownFields(copy)
+  const declared = FunctionJson.bindingsOf(own.kv)
+  const { kv, schedules, ...options } = bundle.options
+  const toNamespace = (to: string | true, binding: string): string | true =>
+    KvNames.isPrivate(to) || Object.hasOwn(declared, binding) ? to : ProjectNames.qualify(copy.owner, String(to))
+  const runsSchedules = !isPreview(copy) || (own.schedule ?? own.routes) !== undefined
+
+  return {
+    ...bundle,
+    domains: bundle.domains.map((domain) => ProjectNames.domainOf(copy.owner, domain)),
+    options: {
+      ...options,
+      ...kv && { kv: Record.map(kv, toNamespace) },
+      ...schedules && runsSchedules && { schedules }
+    }
+  }
+}
