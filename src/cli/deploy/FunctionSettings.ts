@@ -102,8 +102,44 @@ export interface Selection {
   readonly isLocal?: boolean
 }
 
+const resolveIn = (directory: string, names: string | ReadonlyArray<string> | undefined): ReadonlyArray<string> =>
+  list(names).map((name) => resolve(directory, name))
+
 const realPaths = (files: ReadonlyArray<string>): ReadonlyArray<string> =>
   files.filter(isFile).map((name) => realpathSync(name))
+
+/** Reads the env files that apply, and lists those that hold the values of another copy or function. */
+const readVariables = Effect.fnUntraced(function*(
+  { declared, directory, member }: {
+    declared: SettingsFile.SettingsFile
+    directory: string
+    member: Project.Member | undefined
+  },
+  found: FunctionJson.Decoded,
+  skipsFiles: boolean
+) {
+  const skippedFiles = skipsFiles ? resolveIn(directory, found.envFile) : []
+  const envFiles = skipsFiles ? [] : resolveIn(directory, found.envFile)
+  const variables = yield* Effect.forEach(envFiles, EnvFile.read)
+  const env: Settings["env"] = Object.assign({}, ...variables, found.env)
+
+  const applied = realPaths(envFiles)
+  const own = new Set(member === undefined ? [] : [...applied, ...VariableFiles.list(directory)])
+  const neighbors = member &&
+    { ...member.neighbors, privateFiles: member.neighbors.privateFiles.filter((name) => !own.has(name)) }
+  const allEnvFiles = [declared.base, ...declared.environments.values()].flatMap((_) => resolveIn(directory, _.envFile))
+  const foreignFiles = realPaths(allEnvFiles).filter((name) => !applied.includes(name))
+  return { allEnvFiles, applied, env, envFiles, foreignFiles, neighbors, skippedFiles }
+})
+
+/** An entry that starts with `!` is an exclusion, unless a file has that name. */
+const splitFiles = (directory: string, entries: ReadonlyArray<string>): Record<"excluded" | "files", Array<string>> => {
+  const isExclusion = (entry: string): boolean => entry.startsWith("!") && !existsSync(join(directory, entry))
+  return {
+    excluded: entries.filter(isExclusion).map((entry) => resolve(directory, entry.slice(1))),
+    files: entries.filter((entry) => !isExclusion(entry)).map((entry) => resolve(directory, entry))
+  }
+}
 
 /** Reads a function's settings, including its project's defaults. Pass `known` if the project is already loaded. */
 export const read = Effect.fn("FunctionSettings.read")(
@@ -138,24 +174,15 @@ export const read = Effect.fn("FunctionSettings.read")(
       try: () => SettingsFile.select(declared, environment),
       catch: failed
     })
-    const resolveAll = (names: string | ReadonlyArray<string> | undefined): ReadonlyArray<string> =>
-      list(names).map((name) => resolve(directory, name))
-    const skippedFiles = isLocal && environment === undefined ? resolveAll(found.envFile) : []
-    const envFiles = skippedFiles.length === 0 ? resolveAll(found.envFile) : []
-    const variables = yield* Effect.forEach(envFiles, EnvFile.read)
-    const env: Settings["env"] = Object.assign({}, ...variables, found.env)
-    const applied = realPaths(envFiles)
-    const own = new Set(member === undefined ? [] : [...applied, ...VariableFiles.list(directory)])
-    const neighbors = member &&
-      { ...member.neighbors, privateFiles: member.neighbors.privateFiles.filter((name) => !own.has(name)) }
-    const allEnvFiles = [declared.base, ...declared.environments.values()].flatMap((_) => resolveAll(_.envFile))
-    const foreignFiles = realPaths(allEnvFiles).filter((name) => !applied.includes(name))
-    const ownFiles = resolveAll(declared.environments.get(environment ?? "")?.files)
+    const { allEnvFiles, applied, env, envFiles, foreignFiles, neighbors, skippedFiles } = yield* readVariables(
+      { declared, directory, member },
+      found,
+      isLocal && environment === undefined
+    )
+    const ownFiles = resolveIn(directory, declared.environments.get(environment ?? "")?.files)
     const isCopy = isLocal || environment !== undefined
 
-    const isExclusion = (pattern: string): boolean => pattern.startsWith("!") && !existsSync(join(directory, pattern))
-    const files = list(found.files).filter((name) => !isExclusion(name)).map((name) => resolve(directory, name))
-    const excluded = list(found.files).filter(isExclusion).map((name) => resolve(directory, name.slice(1)))
+    const { excluded, files } = splitFiles(directory, list(found.files))
     const staticDirectory = found.static && resolve(directory, found.static)
     const settings: Settings = {
       ...defaults,

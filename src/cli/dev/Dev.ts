@@ -44,6 +44,7 @@ import * as DevScreen from "./DevScreen.ts"
 import * as DevUpgrade from "./DevUpgrade.ts"
 import * as DevVariables from "./DevVariables.ts"
 import * as DevView from "./DevView.ts"
+import * as VariableReport from "./VariableReport.ts"
 
 export interface DevFlags extends KeyOption.Flags, Choices {
   readonly files: ReadonlyArray<string>
@@ -357,7 +358,7 @@ const makeDeployer = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen, i
 
     const { name } = bundle
     const { env, secrets, ...origins } = yield* DevVariables.resolve(bundle)
-    const text = DevVariables.describe(origins).join("\n")
+    const text = VariableReport.describe(origins).join("\n")
     if (text !== (shown.get(name) ?? "")) yield* screen.show({ event: "variables", name, ...origins })
     shown.set(name, text)
 

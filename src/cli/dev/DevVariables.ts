@@ -12,22 +12,13 @@ import type { Bundle } from "../deploy/DeployBundle.ts"
 import * as EnvFile from "../deploy/EnvFile.ts"
 import type { CommandError } from "../Failure.ts"
 import { Session } from "../Session.ts"
+import type { VariableReport } from "./VariableReport.ts"
 
-/** Has no value, so that it can be shown. */
-export interface Variable {
-  readonly name: string
-  /** A file, `the shell` or `its settings`. Null if the variable is not set. */
-  readonly source: string | null
-}
-
-export interface Resolved {
+export interface Resolved extends VariableReport {
   /** The values that override the declared ones. */
   readonly env: Readonly<Record<string, string>>
   /** By the secret's name. */
   readonly secrets: Readonly<Record<string, string>>
-  readonly variables: ReadonlyArray<Variable>
-  /** The env files that were not used, because they are production's. */
-  readonly skipped: ReadonlyArray<string>
 }
 
 interface Source {
@@ -80,12 +71,3 @@ export const resolve = Effect.fnUntraced(function*(bundle: Bundle): Effect.fn.Re
     skipped: skipped.map(({ label }) => label)
   }
 })
-
-/** Describes the origin of each variable, with a line for each source. */
-export const describe = ({ skipped, variables }: Pick<Resolved, "skipped" | "variables">): ReadonlyArray<string> =>
-  Array.from(Map.groupBy(variables, ({ source }) => source), ([source, group]) => {
-    const names = group.map(({ name }) => name).join(", ")
-    if (source !== null) return `${names} from ${source}`
-    const reason = skipped.length === 0 ? "" : `, because ${skipped.join(" and ")} is production's`
-    return `no value for ${names}${reason}; set local values in .env.local`
-  })

@@ -5,7 +5,7 @@ import * as LogEvent from "../../platform/telemetry/logs/Event.ts"
 import * as StartupReport from "../deploy/StartupReport.ts"
 import * as Report from "../output/Report.ts"
 import * as Table from "../output/Table.ts"
-import * as DevVariables from "./DevVariables.ts"
+import * as VariableReport from "./VariableReport.ts"
 
 /** The cluster's state as seen by one node. */
 export interface Snapshot {
@@ -66,7 +66,7 @@ export type Event =
   /** The local URL that stands in for one of a function's domains. */
   | { readonly event: "address"; readonly name: string; readonly domain: string; readonly url: string }
   /** Where a function's variables and secrets come from. */
-  | { readonly event: "variables"; readonly name: string } & Pick<DevVariables.Resolved, "skipped" | "variables">
+  | { readonly event: "variables"; readonly name: string } & VariableReport.VariableReport
   | { readonly event: "member"; readonly id: string; readonly status: string; readonly role: string }
   | { readonly event: "reign"; readonly epoch: number; readonly master: string | null }
   | {
@@ -196,6 +196,8 @@ const functionChanges = (before: Snapshot | undefined, now: Snapshot): ReadonlyA
   return [...changed, ...removed.map((name): Event => ({ event: "removed", name }))]
 }
 
+const linesOf = (text: string): ReadonlyArray<string> => text.split("\n").map((line) => Table.clean(line))
+
 /** Formats an event as one or more lines. */
 export const describe = (event: Event): string => {
   switch (event.event) {
@@ -209,14 +211,11 @@ export const describe = (event: Event): string => {
     case "address":
       return `address   ${event.url} serves ${event.name} (${event.domain})`
     case "variables":
-      return DevVariables.describe(event).map((line) => `variables ${event.name}: ${Table.clean(line)}`).join("\n")
+      return VariableReport.describe(event).map((line) => `variables ${event.name}: ${Table.clean(line)}`).join("\n")
     case "saved":
       return `saved     ${event.name}`
     case "broken":
-      return event.message.split("\n").map((line, at) =>
-        `${at === 0 ? "broken    " : "          "}${Table.clean(line)}`
-      )
-        .join("\n")
+      return `broken    ${linesOf(event.message).join("\n          ")}`
     case "ready": {
       const seconds = (event.millis / 1000).toFixed(1)
       return [
@@ -237,9 +236,7 @@ export const describe = (event: Event): string => {
     case "removed":
       return `function  ${event.name} was removed`
     case "output":
-      return event.text.split("\n").map((line) => `${event.name.padEnd(9)} ${event.node} | ${Table.clean(line)}`).join(
-        "\n"
-      )
+      return linesOf(event.text).map((line) => `${event.name.padEnd(9)} ${event.node} | ${line}`).join("\n")
     case "log": {
       const fields = Object.entries(event.fields).map(([key, value]) => ` ${key}=${Table.clean(value)}`).join("")
       return `log       ${event.node} | ${event.level}: ${Table.clean(event.message)}${fields}`

@@ -3,9 +3,9 @@ import * as Array from "effect/Array"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
-import { hash } from "node:crypto"
 import * as Manifest from "../../contract/Manifest.ts"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
+import * as Sha256 from "../../os/Sha256.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Kind from "../catalog/Kind.ts"
@@ -22,7 +22,7 @@ const maxKeyLength = 56
 
 /** An environment's key can be too long for the name of a value. */
 const nameOf = (key: string, id: number): Manifest.FunctionName => {
-  const prefix = key.length <= maxKeyLength ? key : hash("sha256", key).slice(0, maxKeyLength)
+  const prefix = key.length <= maxKeyLength ? key : Sha256.hex(new TextEncoder().encode(key)).slice(0, maxKeyLength)
   return Manifest.FunctionName.make(`${prefix}--${id}`)
 }
 

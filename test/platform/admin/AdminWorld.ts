@@ -127,7 +127,9 @@ export const services = (cluster: CatalogCluster, node: string, overrides: Overr
       awaitChange: () => () => {},
       exists: Effect.succeed(false),
       namespaces: Effect.succeed((overrides.filled ?? []).map((namespace) => ({ namespace, keys: 1, bytes: 1 }))),
-      review: () => Effect.undefined
+      review: () => Effect.undefined,
+      run: ({ _tag }) =>
+        _tag === "Put" ? Effect.succeed({ _tag: "Written", version: "1" }) : Effect.die(`unexpected ${_tag}`)
     }),
     Layer.mock(Sealing)({}),
     Layer.mock(Volumes.Loader)({}),

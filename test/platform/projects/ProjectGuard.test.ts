@@ -100,7 +100,8 @@ describe("a deploy that would put an empty namespace in the place of keys", () =
     const staging = (...names: Array<string>) =>
       deploy(Object.fromEntries(names.map((name) => [`${name}--staging--shop`, fn(own)])), {
         preview: "staging",
-        isEnvironment: true
+        isEnvironment: true,
+        prune: true
       }).status
     expect([staging("old", "a"), staging("a", "next"), staging("a")]).toEqual([200, 409, 200])
   })
