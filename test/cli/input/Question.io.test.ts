@@ -5,13 +5,10 @@ const urlOf = (path: string) => JSON.stringify(new URL(`../../../src/cli/${path}
 
 const program = `
   import * as Effect from "effect/Effect"
-  import { readSync } from "node:fs"
   import * as Question from ${urlOf("input/Question.ts")}
   import { Session } from ${urlOf("Session.ts")}
-  const asking = Effect.provideService(Question.hasPendingInput, Session, { input: () => process.stdin })
-  const isPending = await Effect.runPromise(asking)
-  const buffer = Buffer.alloc(100)
-  console.log(JSON.stringify([isPending, isPending ? buffer.toString("utf8", 0, readSync(0, buffer)) : ""]))`
+  const session = { input: () => process.stdin, printError: () => Effect.void }
+  console.log(await Effect.runPromise(Effect.provideService(Question.confirm("Go?", "2 seconds"), Session, session)))`
 
 /** Runs a command whose stdin is a terminal, into which the first argument has been typed. */
 const inTerminal = `
@@ -20,11 +17,14 @@ master, slave = pty.openpty()
 os.write(master, sys.argv[1].encode())
 subprocess.run(sys.argv[2:], stdin=slave, check=True, timeout=60)`
 
-it.each([["", false], ["echo next\n", true]])("leaves the input %j unread: %s", (typed, isPending) => {
-  const command = ["-c", inTerminal, typed, process.execPath, "--input-type=module", "-e", program]
-  const printed = execFileSync("python3", command, { cwd: import.meta.dirname, encoding: "utf8" })
-  expect(JSON.parse(printed)).toEqual([isPending, typed])
-})
+it.each([["", false], ["n\n", false], ["echo next\n", false], ["y\n", true]])(
+  "takes %j, typed ahead, as %s",
+  (typed, isYes) => {
+    const command = ["-c", inTerminal, typed, process.execPath, "--input-type=module", "-e", program]
+    const printed = execFileSync("python3", command, { cwd: import.meta.dirname, encoding: "utf8" })
+    expect(JSON.parse(printed)).toBe(isYes)
+  }
+)
 
 /** Runs a shell with job control in a terminal of its own. */
 const inShell = `import pty, sys; pty.spawn(["bash", "-mc", *sys.argv[1:]])`

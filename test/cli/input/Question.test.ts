@@ -1,7 +1,6 @@
 import { expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
-import * as Option from "effect/Option"
 import * as TestClock from "effect/testing/TestClock"
 import { PassThrough } from "node:stream"
 import { setImmediate } from "node:timers/promises"
@@ -9,10 +8,11 @@ import * as Question from "../../../src/cli/input/Question.ts"
 import { Session } from "../../../src/cli/Session.ts"
 
 it.effect.each([
-  { typed: "", answer: Option.none() },
-  { typed: "\0", answer: Option.none() },
-  { typed: "y", answer: Option.some(false) },
-  { typed: "y\n", answer: Option.some(true) }
+  { typed: "", answer: false },
+  { typed: "\0", answer: false },
+  { typed: "y", answer: false },
+  { typed: "n\n", answer: false },
+  { typed: "y\n", answer: true }
 ])("never waits forever after the input $typed", ({ answer, typed }) =>
   Effect.gen(function*() {
     const input = new PassThrough()
