@@ -1,4 +1,5 @@
 /** The routes that a project declares in `function.json`. PURE. */
+import * as RouterLink from "../contract/protocol/RouterLink.ts"
 import * as RoutePath from "./router/RoutePath.ts"
 
 export const handlerTypes = [
@@ -79,8 +80,6 @@ export const methodsOf = ({ method }: Route): ReadonlyArray<string> | undefined 
 export const triggerOf = (route: Route): string =>
   route.path === undefined ? `schedule ${route.schedule}` : `${methodsOf(route)?.join(",") ?? "ANY"} ${route.path}`
 
-const runPrefix = "/.schedule/"
-
 /** Returns the path that a route's scheduled runs call. It does not depend on the order of the routes, because the path
  * is part of a schedule's identity. `others` are the routes that precede it. */
 const runPathOf = (route: Route, others: ReadonlyArray<Route>): string => {
@@ -88,13 +87,13 @@ const runPathOf = (route: Route, others: ReadonlyArray<Route>): string => {
     path === undefined && file === route.file && name === route.export
   )
   const name = [route.file, route.export, twins.length || undefined].filter((part) => part !== undefined).join("/")
-  return runPrefix + name.replace(/[^\w/-]+/g, "-")
+  return RouterLink.schedulePrefix + name.replace(/[^\w/-]+/g, "-")
 }
 
 export const runPaths = (routes: ReadonlyArray<Route>): ReadonlyArray<string | undefined> =>
   routes.map((route, at) => route.schedule === undefined ? undefined : runPathOf(route, routes.slice(0, at)))
 
-export const isRunPath = (path: string | undefined): boolean => path?.startsWith(runPrefix) === true
+export const isRunPath = (path: string | undefined): boolean => path?.startsWith(RouterLink.schedulePrefix) === true
 
 /** Returns the schedules of the routes that are not blocked. */
 export const schedulesOf = (routes: ReadonlyArray<Route> = []): ReadonlyArray<{ cron: string; path: string }> =>

@@ -19,11 +19,11 @@ export interface Flags extends Deploy.DeployFlags {
   readonly startEmpty: boolean
 }
 
-const projectFlags: ReadonlyArray<string> = ["preview", "expires", "prune", "rebuild", "startEmpty", "takeOver"]
-/** Any other flag sets something that the next deploy would silently reset, or applies to only one function. */
+const projectFlags: ReadonlyArray<string> = ["preview", "expires", "prune", "rebuild", "startEmpty"]
+/** Any other flag sets something that belongs in the project's files, or applies to only one function. */
 const sharedFlags: ReadonlyArray<string> = [
   "paths server context key keyFile json dryRun environment env envFile",
-  "acceptRoute startScript replace markApplied runMigrations skipSnapshot"
+  "acceptRoute startScript keep replace takeOver markApplied runMigrations skipSnapshot"
 ].flatMap((names) => names.split(" "))
 
 const givenIn = (flags: Flags): ReadonlyArray<string> =>
@@ -41,6 +41,8 @@ const checkMembers = Effect.fnUntraced(function*({ paths }: Flags) {
 
 /** Returns the project's directory, or undefined if the command deploys separate functions. */
 export const select = Effect.fnUntraced(function*(flags: Flags) {
+  if (flags.keep === true && flags.replace === true) return yield* usage("--keep and --replace cannot be combined")
+
   const { paths } = flags
   const directory = (paths.length === 0 ? ["."] : paths).find((path) => path !== "" && Project.isAt(path))
   if (directory === undefined) {

@@ -110,7 +110,7 @@ export const deploy = Command.make(
     prune: toggle("prune", "Remove the project's functions that it no longer declares, but not their data"),
     rebuild: toggle("rebuild", "Bundle every function of the project again, without the local cache"),
     startEmpty: toggle("start-empty", "Go on although keys or waiting jobs are left behind"),
-    takeOver: toggle("take-over", "Replace functions that belong to another project"),
+    takeOver: toggle("take-over", "Replace a function from another project, repository or package"),
     preview: text({
       flag: "preview",
       metavar: "NAME",
@@ -123,10 +123,10 @@ export const deploy = Command.make(
       default: "unchanged, or never"
     }),
     ...envFlags,
-    keep: toggle("keep", "Start from the live version's variables, secrets and settings; new values take precedence"),
-    replace: toggle("replace", "Remove the settings that this deploy leaves out, without asking"),
+    keep: toggle("keep", "Keep the settings of earlier flags, as by default, and any whose origin is unclear"),
+    replace: toggle("replace", "Remove the settings that this deploy leaves out, even those of earlier flags"),
     save: toggle("save", "Write the flags to function.json after a successful deploy"),
-    keepEnv: toggle("keep-env", "Inherit the live version's variables and secrets; new values take precedence"),
+    keepEnv: Flag.withHidden(toggle("keep-env", "The same as --keep")),
     ...migrationFlags,
     skipSnapshot: toggle("skip-snapshot", "Run D1 migrations even if there is no room for a snapshot"),
     detachVolume: texts({
@@ -168,7 +168,8 @@ export const deploy = Command.make(
     }),
     ...client
   },
-  Effect.fnUntraced(function*(flags) {
+  Effect.fnUntraced(function*({ keepEnv, ...given }) {
+    const flags = { ...given, keep: given.keep || keepEnv }
     const loadProject = () => import("../commands/ProjectDeploy.ts")
     const directory = yield* loadAndRun(() => import("../commands/ProjectFlags.ts"), (_) => _.select(flags))
     if (directory !== undefined) return yield* runClient(flags, loadProject, (_) => _.deploy(directory, flags))
@@ -249,7 +250,7 @@ export const rollback = Command.make(
     return yield* runClient(flags, () => import("../commands/Versions.ts"), (_) => _.rollback({ ...flags, name }))
   })
 ).pipe(
-  Command.withDescription("Roll a function or a project back, including its assets, limits and environment"),
+  Command.withDescription("Roll a function or a project back, but not the variables of `shoal env`"),
   Command.withExamples([{ command: "shoal rollback hello" }, { command: "shoal rollback --project shop" }])
 )
 

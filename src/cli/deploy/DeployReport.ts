@@ -87,18 +87,9 @@ const warnAboutDatabases = (
   )
 }
 
-/** Directory names that are too generic to make good function names. */
-const genericNames = ["src", "dist", "build", "lib"]
-
 /** Warns about settings that often have unintended effects. */
 const advise = Effect.fnUntraced(function*(bundle: Subject, { limits }: Settings) {
-  const { domains, hasDefaultName, name, style } = bundle
-  if (hasDefaultName === true && genericNames.includes(name)) {
-    yield* warn(
-      `the function is named "${name}" after its directory, so deploying another project the same way will replace it. ` +
-        "Pass --name, or deploy the project's directory"
-    )
-  }
+  const { domains, name, style } = bundle
   if (bundle.options.web === false) return
   if (style === "lambda" && limits.concurrency === undefined) {
     yield* warn(

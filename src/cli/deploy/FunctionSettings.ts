@@ -20,6 +20,12 @@ export { Runtime } from "../../platform/declaration/FunctionJson.ts"
 
 export interface Settings {
   readonly name?: string
+  /** Whether a file names the function, as opposed to its path. */
+  readonly isNamed?: boolean
+  /** The name of the project that lists the function. */
+  readonly project?: string | undefined
+  /** Whether there is a `function.json`, or a project to take defaults from. */
+  readonly hasFile?: boolean
   /** The file or directory to bundle. */
   readonly path: string
   readonly env: Readonly<Record<string, string>>
@@ -141,6 +147,17 @@ const splitFiles = (directory: string, entries: ReadonlyArray<string>): Record<"
   }
 }
 
+/** Tells where the name and settings of a function that has a settings file come from. */
+const originOf = (
+  { base, environments }: Project.Member["declared"],
+  member: Project.Member | undefined,
+  environment = ""
+): Pick<Settings, "hasFile" | "isNamed" | "project"> => {
+  const hasOwnName = base.name !== undefined && member?.isNameDerived !== true
+  const isNamed = hasOwnName || environments.get(environment)?.name !== undefined
+  return { hasFile: true, isNamed, project: member?.project }
+}
+
 /** Reads a function's settings, including its project's defaults. Pass `known` if the project is already loaded. */
 export const read = Effect.fn("FunctionSettings.read")(
   function*(path: string, { environment, isLocal = false }: Selection = {}, known?: Project.Member) {
@@ -187,6 +204,7 @@ export const read = Effect.fn("FunctionSettings.read")(
     const settings: Settings = {
       ...defaults,
       ...(found.name === undefined ? {} : { name: found.name }),
+      ...originOf(declared, member, environment),
       path: found.main === undefined || directory !== path ? path : join(directory, found.main),
       env,
       limits: found.limits ?? {},

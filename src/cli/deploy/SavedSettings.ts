@@ -41,27 +41,31 @@ export const directoryOf = (path: string): Effect.Effect<string, UsageError> =>
       })
   )
 
-/** Saves the flags, and the options of `live` if the deploy kept them. `variables` are the deploy's plain variables. */
+/** Saves the flags, and the settings of earlier flags that the deploy `kept`. `variables` are the deploy's plain variables. */
 export const save = Effect.fnUntraced(
   function*(
     path: string,
     flags: Flags,
-    { live, variables }: { live: LiveSettings.Live | undefined; variables: object }
+    { kept, variables }: { kept: LiveSettings.Kept | undefined; variables: object }
   ) {
     const directory = yield* directoryOf(path)
     const own = yield* FunctionSettings.read(path, flags)
     const { fields, procfile } = own
-    const usesProcfile = flags.procfile === true || fields.procfile === true
-    const merged = live === undefined ? own : LiveSettings.inherit(live, own, usesProcfile)
-    const { keptEnv = [], secrets: bound = {} } = live?.options ?? {}
-    const kept = Record.filter(bound, (_, name) => !(name in variables) && !keptEnv.includes(name))
-    const { secrets, ...options } = yield* DeployOptions.resolve(flags, merged.fields, procfile)
+    const build = LiveSettings.buildFlags(flags, own, kept)
+    const usesProcfile = build.procfile === true || fields.procfile === true
+    const merged = kept === undefined ? own : LiveSettings.inherit(kept, own, usesProcfile)
+    const bound = Record.filter(kept?.options.secrets ?? {}, (_, name) => !(name in variables))
+    const { secrets, ...options } = yield* DeployOptions.resolve(
+      { ...flags, procfile: usesProcfile },
+      merged.fields,
+      procfile
+    )
     const before: Tree = LiveSettings.toFields(
       yield* DeployOptions.resolve({ procfile: usesProcfile }, fields, procfile)
     )
     const after: Tree = LiveSettings.toFields({
       ...options,
-      ...(secrets ?? DeployValues.nonEmpty(kept)) && { secrets: { ...kept, ...secrets } },
+      ...(secrets ?? DeployValues.nonEmpty(bound)) && { secrets: { ...bound, ...secrets } },
       ...options.schedules && fields.timezone &&
         { schedules: options.schedules.map((each) => ({ timezone: "UTC", ...each })) }
     })
@@ -70,15 +74,15 @@ export const save = Effect.fnUntraced(
       more.length === 0 ? undefined : [...new Set([old, more].flat())]
     const changes = Record.filter({
       name: flags.name,
-      runtime: flags.runtime,
-      type: flags.type,
-      spa: flags.spa || merged.spa,
+      runtime: build.runtime,
+      type: build.type,
+      spa: build.spa,
       domains: add(fields.domains, flags.domain),
       env: DeployValues.nonEmpty(yield* DeployValues.parseEnv(flags.env.filter((text) => text.includes("=")), {})),
       envFile: add(fields.envFile, flags.envFile?.map((file) => relative(directory, file))),
-      external: add(fields.external, flags.external),
+      external: add(fields.external, build.external),
       limits: DeployValues.nonEmpty({ ...merged.limits, ...yield* DeployValues.parseLimits(flags) }),
-      procfile: flags.procfile || undefined,
+      procfile: build.procfile,
       ...Record.filter(after, (value, name) => !Equal.equals(value, before[name]))
     }, (value, name) => value !== undefined && !Equal.equals(value, written[name]))
     const file = join(directory, "function.json")

@@ -27,7 +27,6 @@ import * as AdminClient from "../client/AdminClient.ts"
 import * as Contexts from "../client/Contexts.ts"
 import * as LogStream from "../client/LogStream.ts"
 import * as Deploy from "../commands/Deploy.ts"
-import * as Secret from "../commands/Secret.ts"
 import * as DeployBundle from "../deploy/DeployBundle.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as KeyOption from "../input/KeyOption.ts"
@@ -41,6 +40,7 @@ import * as DevHosts from "./DevHosts.ts"
 import * as DevProcess from "./DevProcess.ts"
 import * as DevProject from "./DevProject.ts"
 import * as DevScreen from "./DevScreen.ts"
+import * as DevSecrets from "./DevSecrets.ts"
 import * as DevUpgrade from "./DevUpgrade.ts"
 import * as DevVariables from "./DevVariables.ts"
 import * as DevView from "./DevView.ts"
@@ -352,6 +352,7 @@ const status = (server: URL) =>
 /** Deploys through the first running node, retrying transient failures. */
 const makeDeployer = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen, isDebugged: boolean) => {
   const shown = new Map<string, string>()
+  const provideSecrets = DevSecrets.make()
   const deploy = Effect.fnUntraced(function*(bundle: DeployBundle.Bundle) {
     const node = nodes.find(({ process }) => process.isRunning())
     if (node === undefined) return yield* new CommandError({ message: "all nodes have exited" })
@@ -362,7 +363,7 @@ const makeDeployer = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen, i
     if (text !== (shown.get(name) ?? "")) yield* screen.show({ event: "variables", name, ...origins })
     shown.set(name, text)
 
-    for (const [name, value] of Object.entries(secrets)) yield* Secret.store(server(node), { name, value })
+    yield* provideSecrets(server(node), name, secrets)
     const request = isDebugged ? DevDebugger.adapt(bundle) : { bundle, limits: {} }
     return (yield* Deploy.send(server(node), { name, env, omitOutput: true, ...request })).deployed
   })

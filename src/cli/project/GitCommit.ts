@@ -6,7 +6,7 @@ const timeoutMs = 5000
 const maxLength = 200
 
 /** Returns undefined without Git, a repository or a commit, since a deploy needs none of them. */
-const git = (directory: string, ...args: ReadonlyArray<string>): Effect.Effect<string | undefined> =>
+export const git = (directory: string, ...args: ReadonlyArray<string>): Effect.Effect<string | undefined> =>
   Effect.callback((resume, signal) => {
     execFile(
       "git",

@@ -7,6 +7,7 @@ import { FunctionName } from "../../contract/Manifest.ts"
 import type { Options } from "../../contract/options/Options.ts"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
+import type { Declaration } from "../../platform/api/Schemas.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Project from "../../platform/declaration/Project.ts"
 import type { Target } from "./Target.ts"
@@ -18,6 +19,8 @@ export interface MemberCopy extends Required<Target> {
 interface Bundle {
   readonly domains: ReadonlyArray<string>
   readonly options: Options
+  readonly declared?: Declaration
+  readonly kept?: { readonly options: Options } | undefined
 }
 
 /** Returns undefined unless the target's functions are named after it. */
@@ -56,22 +59,35 @@ export const rename = (copy: MemberCopy): Project.Member => {
   return { ...member, declared: { ...member.declared, environments } }
 }
 
-/** Works on the bundle, because routes and a Wrangler configuration also add schedules and namespaces. */
-export const isolate = <B extends Bundle>(copy: MemberCopy, bundle: B): B => {
+/** `kept` has the options that come from the copy's live version, whose namespaces have their final names. */
+const isolateOptions = (copy: MemberCopy, { kv, schedules, ...options }: Options, kept: Options = {}): Options => {
   const own = ownFields(copy)
   const declared = FunctionJson.bindingsOf(own.kv)
-  const { kv, schedules, ...options } = bundle.options
   const toNamespace = (to: string | true, binding: string): string | true =>
-    KvNames.isPrivate(to) || Object.hasOwn(declared, binding) ? to : ProjectNames.qualify(copy.owner, String(to))
+    KvNames.isPrivate(to) || Object.hasOwn(declared, binding) || kept.kv?.[binding] === to
+      ? to
+      : ProjectNames.qualify(copy.owner, String(to))
   const runsSchedules = !isPreview(copy) || (own.schedule ?? own.routes) !== undefined
 
   return {
+    ...options,
+    ...kv && { kv: Record.map(kv, toNamespace) },
+    ...schedules && runsSchedules && { schedules }
+  }
+}
+
+/** Works on the bundle, because routes and a Wrangler configuration also add schedules and namespaces. */
+export const isolate = <B extends Bundle>(copy: MemberCopy, bundle: B): B => {
+  const { declared, domains, kept, options } = bundle
+  const toDomain = (domain: string): string => ProjectNames.domainOf(copy.owner, domain)
+  return {
     ...bundle,
-    domains: bundle.domains.map((domain) => ProjectNames.domainOf(copy.owner, domain)),
-    options: {
-      ...options,
-      ...kv && { kv: Record.map(kv, toNamespace) },
-      ...schedules && runsSchedules && { schedules }
+    domains: domains.map(toDomain),
+    options: isolateOptions(copy, options, kept?.options),
+    declared: {
+      ...declared,
+      ...declared?.domains && { domains: declared.domains.map(toDomain) },
+      ...declared?.options && { options: isolateOptions(copy, declared.options) }
     }
   }
 }

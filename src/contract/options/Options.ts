@@ -10,6 +10,7 @@ import * as Volume from "../protocol/Volume.ts"
 import * as IntRange from "./IntRange.ts"
 import { Jobs } from "./Jobs.ts"
 import { KvBindings } from "./KvBindings.ts"
+import { Origins } from "./Origins.ts"
 import { Schedules } from "./Schedules.ts"
 import { Secrets } from "./Secrets.ts"
 import * as Tasks from "./Tasks.ts"
@@ -83,6 +84,8 @@ export const Options = Schema.Struct({
   keptEnv: Schema.optionalKey(
     Schema.Array(Schema.String.check(Schema.isMaxLength(128))).check(Schema.isMaxLength(128))
   ),
+  /** Where the version and its settings came from. Only a node sets it, and it needs feature level 10. */
+  origins: Schema.optionalKey(Origins),
   schedules: Schema.optionalKey(Schedules),
   /** Limits on WebSockets. If `streams` is set, the limits also apply to streaming responses. */
   connections: Schema.optionalKey(Connections),

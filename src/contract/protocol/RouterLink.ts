@@ -43,3 +43,6 @@ export interface About {
 export const loadedPath = "/.shoal/loaded-routes"
 /** Marks that response, because a version without the setting passes the request to a handler. */
 export const loadedHeader = "x-loaded-routes"
+
+/** Starts the path of a schedule that belongs to the code: a route's, or a cron trigger of Wrangler's configuration. */
+export const schedulePrefix = "/.schedule/"

@@ -54,7 +54,9 @@ const parseCount = (
     : badRequest(`the \`${name}\` parameter must be an integer from ${min} to ${max}`)
 
 const list = Effect.fnUntraced(function*({ grant, query }: RouteRequest<"functions.list">, placer: Placer["Service"]) {
-  const page = yield* Pagination.of(query, yield* listVisible(grant), ({ name }) => name)
+  const records = (yield* listVisible(grant))
+    .filter((record) => ProjectFilter.matches(query, CatalogState.liveOf(record)?.options?.project))
+  const page = yield* Pagination.of(query, records, ({ name }) => name)
   const hasActivity = query.get("activity") === "true"
   const [toListed, source, mark] = yield* Effect.all([
     Listings.makeListing(page.items, yield* Stats),

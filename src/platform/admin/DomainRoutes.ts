@@ -34,7 +34,7 @@ export const handlers: Handlers<AdminDomain.AdminDomain | Catalog | ClusterManag
     yield* Permissions.require(grant, "functions", [payload.function])
     yield* authorize(grant, { ...payload, domains: [domain] })
     const { name } = yield* (yield* Catalog).resolve(payload.function, undefined)
-    yield* Effect.catchTag(Domains.add({ ...payload, domains: [domain] }), "DomainTaken", conflict(name))
+    yield* Effect.catchTag(Domains.add({ ...payload, domains: [domain], declared: [] }), "DomainTaken", conflict(name))
     const warnings = yield* AdminDomain.warnings(name, [domain])
     return { domain, function: name, ...(warnings.length > 0 && { warnings }) }
   }),

@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Result from "effect/Result"
+import * as Struct from "effect/Struct"
 import * as Manifest from "../../contract/Manifest.ts"
 import * as Options from "../../contract/options/Options.ts"
 import * as Grant from "../../contract/protocol/Grant.ts"
@@ -81,6 +82,10 @@ const toShare = (release: RolloutState.RolloutState): NonNullable<Schemas.Listed
   isPaused: release.paused !== undefined
 })
 
+/** The origins have fingerprints of variables, whose values not every reader of a listing may see. */
+const optionsOf = (manifest: Manifest.Manifest | undefined): Pick<Manifest.Manifest, "options"> =>
+  Options.toField(Struct.omit(manifest?.options ?? {}, ["origins"]))
+
 /** Extends the OpenFaaS listing format with Shoal's own fields. */
 const toListed = (
   record: CatalogState.FunctionRecord,
@@ -105,7 +110,8 @@ const toListed = (
     warm: nodes,
     size: manifest?.size ?? 0,
     limits: manifest?.limits ?? Manifest.defaults,
-    ...Options.toField(manifest?.options),
+    ...optionsOf(manifest),
+    ...manifest?.options?.origins && { origins: Struct.omit(manifest.options.origins, ["overridden"]) },
     createdAt: iso(manifest?.createdAt ?? 0),
     ...(release === undefined ? {} : { rollout: toShare(release) })
   }
@@ -177,7 +183,7 @@ export const describe = Effect.fnUntraced(function*(name: string, placer: Placer
       size: manifest.size,
       createdAt: iso(manifest.createdAt),
       limits: manifest.limits,
-      ...Options.toField(manifest.options),
+      ...optionsOf(manifest),
       env: Object.keys(manifest.env).sort(),
       warm: known.warm.get(manifest.version)?.nodes ?? []
     })),

@@ -163,7 +163,7 @@ const describe = { params: name, success: Schemas.Described, error }
 /** Endpoints for deploying and managing functions. */
 export class FunctionsGroup extends HttpApiGroup.make("functions").add(
   HttpApiEndpoint.get("list", "/system/functions", {
-    query: { ...query, activity: Schema.optionalKey(Schema.Literals(["true", "false"])) },
+    query: { ...query, ...ProjectFilter.parameters, activity: Schema.optionalKey(Schema.Literals(["true", "false"])) },
     success: paged(Schemas.Listed),
     error
   }).annotateMerge(summary("List the functions", { access: ["read", "inHandler"] })),

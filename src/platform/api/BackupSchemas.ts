@@ -9,6 +9,8 @@ import { Settings } from "../volumes/VolumeSettings.ts"
 export const SavedFunction = Schema.Struct({
   function: Snapshot.Snapshot,
   domains: Schema.optionalKey(Schema.Array(Schema.String)),
+  /** Those of the domains that a file declared. */
+  declaredDomains: Schema.optionalKey(Schema.Array(Schema.String)),
   rollout: Schema.optionalKey(RolloutState.RolloutState),
   /** The message for visitors, if `shoal stop` has taken the function offline. */
   stopped: Schema.optionalKey(Schema.String.check(Schema.isMaxLength(10_000)))

@@ -24,7 +24,18 @@ export const reasons = {
   draining: [503, ["admin", "executor"], true, "The node is shutting down. The change may have been applied."],
   "execution-state": [409, ["admin"], false, "The execution cannot be cancelled or resumed in its current state."],
   full: [409, ["admin"], false, "The keyring or the key-value store is full."],
-  "function-taken": [409, ["admin"], false, "Another project owns the function. See `shoal deploy --take-over`."],
+  "function-taken": [
+    409,
+    ["admin"],
+    false,
+    "The function is from another project, repository or package. See `shoal deploy --take-over`."
+  ],
+  "unclear-settings": [
+    409,
+    ["admin"],
+    false,
+    "The deploy omits settings of unknown origin. Pass `--keep` or `--replace`."
+  ],
   "in-use": [409, ["admin", "catalog"], false, "The key, version, volume, namespace or node is still in use."],
   internal: [500, ["admin"], false, "Shoal hit a bug. Check the node's log for details."],
   "job-state": [409, ["admin"], false, "The job cannot be retried or cancelled in its current state."],

@@ -9,10 +9,12 @@ import * as Schemas from "./Schemas.ts"
 
 export const maxLifetimeMs = 365 * 86_400_000
 
-/** One function of a project. `bundle` is the SHA-256 of its code, which is uploaded separately. */
+/** One function of a project. `bundle` is the SHA-256 of its code, which is uploaded separately. Without
+ * `declared`, all its settings count as declared. */
 export const Declared = Schema.Struct({
   ...Struct.pick(Manifest.Manifest.fields, ["name", "bundle", "size"]),
-  ...Struct.pick(Schemas.Deploy.fields, ["env", "limits", "options", "domains", "skipSnapshot"])
+  ...Struct.pick(Schemas.Deploy.fields, ["env", "limits", "options", "domains", "skipSnapshot"]),
+  ...Struct.pick(Schemas.Provenance.fields, ["source", "isNameDerived", "declared"])
 })
 export type Declared = typeof Declared.Type
 
@@ -26,8 +28,7 @@ export const Deploy = Schema.Struct({
   ),
   /** Whether to remove the project's other functions. A preview always does, unless it is an environment. */
   prune: Schema.optionalKey(Schema.Boolean),
-  /** Whether to replace functions that belong to another project. */
-  takeOver: Schema.optionalKey(Schema.Boolean),
+  ...Struct.pick(Schemas.Provenance.fields, ["takeOver", "keep", "replace"]),
   /** Whether the deploy may strand keys or waiting jobs. A plain preview's always may. */
   startEmpty: Schema.optionalKey(Schema.Boolean),
   /** Marks a preview that lasts, such as staging. It has revisions and alerts, and a token for previews cannot remove it. */

@@ -70,7 +70,10 @@ export const restore = Effect.fnUntraced(function*(request: Restore) {
   const finish = Effect.fnUntraced(function*(restored: Restored) {
     const warnings = restored.outcome === "conflict"
       ? []
-      : [...yield* DomainDeploy.restore(name, domains, dryRun), ...exposed]
+      : [
+        ...yield* DomainDeploy.restore(name, { saved: domains, declared: request.declaredDomains ?? [] }, dryRun),
+        ...exposed
+      ]
     return warnings.length === 0 ? restored : { ...restored, warnings }
   })
   if (dryRun) return yield* finish({ name, outcome: expected, missing })

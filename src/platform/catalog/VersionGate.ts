@@ -1,6 +1,6 @@
 /** Keeps a version out of the catalog until every node can read its options. */
 import * as Effect from "effect/Effect"
-import type * as KvNames from "../../contract/protocol/KvNames.ts"
+import type * as Manifest from "../../contract/Manifest.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import type { CatalogNode } from "./CatalogNode.ts"
 import { Invalid } from "./CatalogRpc.ts"
@@ -8,10 +8,11 @@ import * as FeatureGate from "./FeatureGate.ts"
 
 export const admit = Effect.fnUntraced(function*(
   { peers, recordStore }: Pick<CatalogNode["Service"], "peers" | "recordStore">,
-  { options }: KvNames.Version
+  { options }: Pick<Manifest.Manifest, "options">
 ): Effect.fn.Return<void, Invalid> {
-  if (options?.transactions !== false) return
+  if (options?.transactions !== false && options?.origins === undefined) return
+  const feature = options.transactions === false ? `"transactions": false` : "a version that 0.12.0 deployed"
   const cluster = { view: yield* peers.view, state: recordStore.state }
-  const gate = FeatureGate.check(cluster, FeatureLevel.v10, `"transactions": false`)
+  const gate = FeatureGate.check(cluster, FeatureLevel.v10, feature)
   if (gate._tag === "Failure") return yield* new Invalid({ detail: gate.failure.message })
 })

@@ -21,6 +21,24 @@ const timeoutMs = 60_000
 const texts = (value: unknown): ReadonlyArray<string> =>
   Array.isArray(value) ? value.map(String).slice(-6).map(Text.sanitize) : typeof value === "string" ? [value] : []
 
+/** Says what a new version takes from a function that exists. Returns undefined if there is none. */
+const describeExisting = async (name: string): Promise<ReadonlyArray<string> | undefined> => {
+  const found = await Client.fetchJson("GET /system/functions/:name", { params: { name } }).catch((error: unknown) => {
+    if (error instanceof Client.RequestError && error.answer["reason"] === "not-found") return undefined
+    throw error
+  })
+  if (found === undefined) return undefined
+
+  const { domains = [], options, origins } = found
+  const { package: packageName, remote = packageName } = origins?.source ?? {}
+  const source = options?.project === undefined ? remote : `the project ${options.project.name}`
+  return [
+    ...source === undefined ? [] : [`It was deployed from ${source}.`],
+    ...domains.length === 0 ? [] : [`It serves ${domains.slice(0, 5).join(", ")}.`],
+    "This file replaces its code, and gets its variables, secrets, settings and data."
+  ].map(Text.sanitize)
+}
+
 const send = async (file: string, code: Uint8Array): Promise<void> => {
   const service = Text.functionName(file)
   const bad = (title: string, ...lines: ReadonlyArray<string>) => Toasts.show({ kind: "bad", title, lines })
@@ -28,14 +46,21 @@ const send = async (file: string, code: Uint8Array): Promise<void> => {
   if (!/\.[cm]?[jt]s$/.test(file)) return void bad(`${file} is not a .js or .ts file`)
   if (service === "") return void bad(`The file name ${file} must contain a letter or digit`)
   if (code.length > maxBytes) return void bad(`${file} is larger than ${Text.size(maxBytes)}`)
-  const id = Toasts.show({ kind: "busy", title: `Starting ${service} …`, lines: [] })
+  let id: number | undefined
   try {
-    await Client.fetchJson("POST /system/functions", {
+    const lines = await describeExisting(service)
+    const takeOver = lines !== undefined
+    if (takeOver && !await Toasts.ask({ title: `Replace ${service}?`, lines }, "Replace")) return
+
+    id = Toasts.show({ kind: "busy", title: `Starting ${service} …`, lines: [] })
+    const typescript = /\.[cm]?ts$/.test(file) || undefined
+    const { kept = [] } = await Client.fetchJson("POST /system/functions", {
       signal: AbortSignal.timeout(timeoutMs),
-      payload: { service, bundle: Client.base64(code), typescript: /\.[cm]?ts$/.test(file) || undefined }
+      payload: { service, bundle: Client.base64(code), typescript, isNameDerived: true, takeOver }
     })
-    Toasts.show({ kind: "good", title: `${service} is live`, lines: [] }, id)
-    setTimeout(() => Toasts.dismiss(id), 6000)
+    const notes = kept.length === 0 ? [] : [`Kept: ${kept.join(", ")}`]
+    const shown = Toasts.show({ kind: "good", title: `${service} is live`, lines: notes }, id)
+    setTimeout(() => Toasts.dismiss(shown), 6000)
   } catch (error) {
     const { answer = {}, message } = error as Partial<Client.RequestError> & Error
     Toasts.show({ kind: "bad", title: message, lines: [...texts(answer["remedy"]), ...texts(answer["lines"])] }, id)

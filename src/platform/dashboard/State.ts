@@ -29,9 +29,11 @@ export interface Details {
 
 export interface Notice {
   readonly id: number
-  readonly kind: "busy" | "good" | "bad"
+  readonly kind: "busy" | "good" | "bad" | "question"
   readonly title: string
   readonly lines: ReadonlyArray<string>
+  /** A question's label for yes, and its callback. */
+  readonly choice?: { readonly label: string; readonly answer: (isYes: boolean) => void }
 }
 
 export type Tab = "call" | "log" | "versions" | "load"

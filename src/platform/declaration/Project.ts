@@ -27,6 +27,8 @@ export const previewEnvironment = "preview"
 
 export interface Member {
   readonly name: string
+  /** Whether the name comes from the path. */
+  readonly isNameDerived: boolean
   /** The function's directory, or its only file. */
   readonly path: string
   /** The base for the paths in `settings`. */
@@ -224,6 +226,7 @@ const readMember = (
   const inputs = [defaults.source.file, ...source === undefined ? [] : [source.file]]
   return {
     name,
+    isNameDerived: merged.base.name === undefined && !isRoot,
     path,
     directory: directory ?? Path.dirname(path),
     settings,

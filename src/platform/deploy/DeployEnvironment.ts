@@ -1,5 +1,4 @@
-/** Compares a deploy with the previous version. Variables that the deploy omits are either carried over or reported in
- * a warning, and so is every setting that it removes or resets. */
+/** Carries variables from one version to the next: those of `shoal env` in a deploy, and all of them in an update. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Record from "effect/Record"
@@ -11,9 +10,8 @@ import { badRequest } from "../api/AdminError.ts"
 import { Catalog, type Deployment, type Stamp } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
-import * as SettingChanges from "./SettingChanges.ts"
 
-export type Deploy = Omit<Deployment, "bundle"> & { readonly keepEnv?: boolean; readonly over?: Stamp }
+export type Deploy = Omit<Deployment, "bundle"> & { readonly over?: Stamp }
 type Variables = Pick<Deploy, "env" | "options">
 
 export const namesOf = ({ env, options }: Variables): ReadonlyArray<string> =>
@@ -47,12 +45,12 @@ const select = ({ env = {}, options }: Variables, isWanted: (name: string) => bo
   secrets: Record.filter(options?.secrets ?? {}, (_, name) => isWanted(name))
 })
 
-/** Adds the previous version's kept variables, which take precedence, and with `keepEnv` its other variables too. An
- * update has the variables that it needs. Reads the local catalog, so refresh it first. */
+/** Adds the previous version's kept variables, which take precedence. An update has the variables that it needs.
+ * Reads the local catalog, so refresh it first. */
 export const resolve = Effect.fnUntraced(function*<D extends Deploy>(deploy: D) {
   const previous: Variables = (deploy.over === undefined ? yield* findPrevious(deploy) : undefined) ?? {}
   const names = previous.options?.keptEnv ?? []
-  let request = deploy.keepEnv === true ? merge(deploy, previous) : deploy
+  let request = deploy
   const ignored = namesOf(deploy).filter((name) =>
     names.includes(name) &&
     (deploy.env?.[name] !== previous.env?.[name] ||
@@ -64,8 +62,7 @@ export const resolve = Effect.fnUntraced(function*<D extends Deploy>(deploy: D) 
     const kept = { ...request, env, options: Record.isEmptyRecord(secrets) ? options : { ...options, secrets } }
     request = withKept(merge(kept, request), names)
   }
-  const isMerged = request !== deploy || deploy.over !== undefined
-  if (isMerged && !Schema.is(Manifest.Environment)(request.env ?? {})) {
+  if (!Schema.is(Manifest.Environment)(request.env ?? {})) {
     return yield* badRequest("the existing and new variables exceed the limit of 64 variables or 16,384 characters")
   }
   const warning = `this deploy did not change ${ignored.join(", ")}, because \`shoal env\` takes precedence. ` +
@@ -88,25 +85,4 @@ export const list = Effect.fnUntraced(function*(functionName: string) {
     ...Object.entries(env).map(([name, value]) => ({ name, value })),
     ...Object.entries(secrets).map(([name, secret]) => ({ name, secret }))
   ].map((each) => ({ ...each, kept: keptEnv.includes(each.name) })).sort((a, b) => a.name < b.name ? -1 : 1)
-})
-
-/** Warns about the variables and settings that a version drops. Call this just before publishing, so that it also
- * covers changes that were made while the version was being checked. */
-export const lost = Effect.fnUntraced(function*(deploy: Deploy, manifest: Manifest.Manifest) {
-  const previous = yield* findPrevious(deploy)
-  if (previous === undefined) return []
-  const { name } = manifest
-  const isDefault = (variable: string): boolean =>
-    Object.hasOwn(DefaultEnv.variables, variable) && previous.env[variable] === DefaultEnv.variables[variable]
-  const names = namesOf(previous).filter((variable) => !namesOf(manifest).includes(variable) && !isDefault(variable))
-    .sort()
-  const settings = SettingChanges.lost(previous, manifest)
-  const undo = `If that was a mistake, run \`shoal rollback ${name}\``
-  return [
-    names.length > 0 &&
-    `this deploy removed ${names.join(", ")} from the environment of ${name}. ${undo} and deploy again with --keep-env`,
-    settings.length > 0 &&
-    `this deploy removed or reset these settings of ${name}: ${settings.join("; ")}. ${undo}. ` +
-      "To change one setting and keep the others, use `shoal update`"
-  ].filter((warning) => warning !== false)
 })

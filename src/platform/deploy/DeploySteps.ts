@@ -14,6 +14,7 @@ import type * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import type * as StartupCheck from "../../contract/StartupCheck.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
 import * as ProgressStream from "../api/ProgressStream.ts"
@@ -33,6 +34,7 @@ import * as DeployEnvironment from "./DeployEnvironment.ts"
 import * as DomainDeploy from "./DomainDeploy.ts"
 import * as GroupDeploy from "./GroupDeploy.ts"
 import * as KvDeploy from "./KvDeploy.ts"
+import * as OriginDeploy from "./OriginDeploy.ts"
 import * as RolloutDeploy from "./RolloutDeploy.ts"
 import * as StartupError from "./StartupError.ts"
 import * as TaskDeploy from "./TaskDeploy.ts"
@@ -58,7 +60,8 @@ export type Dependencies =
 export interface Request
   extends
     Deployment,
-    Pick<typeof Schemas.Deploy.Type, "detachVolumes" | "domains" | "keepEnv" | "node" | "rollout" | "skipSnapshot">
+    Schemas.Provenance,
+    Pick<typeof Schemas.Deploy.Type, "detachVolumes" | "domains" | "node" | "rollout" | "skipSnapshot">
 {
   readonly grant?: Grant | undefined
   /** Set for an update, which must not replace any version but the one that it is based on. */
@@ -70,9 +73,13 @@ export interface Request
   readonly owner?: ProjectNames.Owner
   /** The functions that may lose a domain to this one. */
   readonly donors?: ReadonlyArray<string>
+  /** The domains that the same deploy gives to other functions. Each stays with this one until it moves. */
+  readonly moving?: ReadonlySet<string>
 }
 
-export interface Result extends Pick<Schemas.Deployed, "domains" | "rollout" | "schedules" | "started"> {
+export interface Result
+  extends Pick<Schemas.Deployed, "domains" | "kept" | "removed" | "rollout" | "schedules" | "started">
+{
   readonly manifest: Manifest.Manifest
   readonly warnings: ReadonlyArray<string>
 }
@@ -93,6 +100,9 @@ export type Settings = Omit<Request, "bundle">
 export interface Validated {
   /** The version's settings, including those that it takes from the live version. */
   readonly deployment: Omit<Deployment, "bundle">
+  /** The settings that keep the live version's value. */
+  readonly kept: ReadonlyArray<string>
+  readonly domains: DomainDeploy.Prepared
   readonly stage: (bundle: Uint8Array) => Effect.Effect<Steps, AdminError.Failure>
 }
 
@@ -167,7 +177,7 @@ const gateEnvironment = Effect.fnUntraced(function*(settings: Settings) {
 })
 
 const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Settings) {
-  const { donors, grant, isEmbedded = false, name } = requested
+  const { grant, isEmbedded = false, name } = requested
   const warnings: Array<string> = []
   const tolerate = <A, E extends AdminError.Failure, R>(check: Effect.Effect<A, E, R>) =>
     Effect.catchIf(
@@ -177,9 +187,9 @@ const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Se
     )
 
   yield* Permissions.require(grant, "functions", [name])
-  const { request: withVariables, warnings: overridden } = yield* DeployEnvironment.resolve(
-    yield* gateEnvironment(yield* withOwner(requested))
-  )
+  const owned = yield* gateEnvironment(yield* withOwner(requested))
+  const { kept, removed, request: withSettings } = yield* OriginDeploy.resolve(owned)
+  const { request: withVariables, warnings: overridden } = yield* DeployEnvironment.resolve(withSettings)
   yield* GroupDeploy.validate(withVariables, granted)
   const request = yield* VolumeDeploy.resolve(withVariables)
   const conflict = LocalPlacement.findConflict(name, request.options)
@@ -193,16 +203,20 @@ const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Se
   const { options } = request
   const nextRuns = options?.schedules && (yield* tolerate(withSchedules((_) => _.prepare(options))))
   const beginRollout = yield* prepareRollout(request)
-  const domains = yield* DomainDeploy.prepare(name, request.domains, grant, donors)
+  const domains = yield* DomainDeploy.prepare(request)
   const alias = beginRollout === undefined ? request.alias ?? Manifest.live : RolloutRecord.alias
   const env = isEmbedded || domains.all.length === 0 ? request.env : yield* DeployEnvironment.withDefaults(request)
-  return { request, deployment: { ...request, env, alias }, beginRollout, domains, nextRuns, overridden, warnings }
+  if (!isEmbedded && request.declared === undefined && request.keep !== true && kept.length > 0) {
+    warnings.push(`${name} keeps these settings, because the request does not set "replace": ${abridge(kept, 20)}`)
+  }
+  const deployment = { ...request, env, alias }
+  return { request, deployment, beginRollout, domains, kept, nextRuns, overridden, removed, warnings }
 })
 
 type Checked = Effect.Success<ReturnType<typeof validate>>
 
 const stage = Effect.fnUntraced(function*(
-  { beginRollout, deployment, domains, nextRuns, overridden, request, warnings }: Checked,
+  { beginRollout, deployment, domains, kept, nextRuns, overridden, removed, request, warnings }: Checked,
   bundle: Uint8Array
 ): Effect.fn.Return<Steps, AdminError.Failure, Dependencies> {
   const provide = Effect.provideContext(pickDependencies(yield* Effect.context<Dependencies>()))
@@ -216,17 +230,21 @@ const stage = Effect.fnUntraced(function*(
     // The group may have gained a member during the startup check.
     yield* GroupDeploy.authorize(grant, request)
     warnings.push(...yield* GroupDeploy.warnings(grant, [request]))
-    const lost = over === undefined ? yield* DeployEnvironment.lost(request, staged.manifest) : []
+    // The new code may be for internal use only, so it must never serve a domain that it has given up.
+    yield* domains.detach
+    const gone = [...removed, ...domains.dropped]
     const manifest = yield* over === undefined ? staged.publish : UpdateRequest.publish(staged.manifest, over)
     const result = {
       manifest,
       ...started && request.options?.web !== false && { started },
       ...beginRollout && (yield* beginRollout(manifest)),
       ...nextRuns?.(yield* Clock.currentTimeMillis),
+      ...kept.length > 0 && { kept },
+      ...gone.length > 0 && { removed: gone },
       ...yield* domains.commit
     }
     warnings.unshift(...ProcessVariables.warnings(manifest.env), ...yield* placer.warnings(manifest))
-    warnings.push(...overridden, ...lost, ...staged.warnings ?? [], ...domains.warnings)
+    warnings.push(...overridden, ...staged.warnings ?? [], ...domains.warnings)
     if (request.node !== undefined && request.node !== result.started?.node) {
       warnings.push(
         `node ${request.node.slice(0, 100)} is unknown or unavailable, so the startup check ran on another node`
@@ -301,6 +319,8 @@ export const make = (options: Options): Effect.Effect<DeploySteps, never, Depend
     validate: (settings) =>
       Effect.map(Effect.provideContext(validate(options, settings), context), (checked) => ({
         deployment: checked.deployment,
+        kept: checked.kept,
+        domains: checked.domains,
         stage: (bundle) => Effect.provideContext(stage(checked, bundle), context)
       }))
   }))

@@ -1,5 +1,6 @@
 /** Assigns domains to a function when it is deployed or restored. */
 import * as Effect from "effect/Effect"
+import * as Manifest from "../../contract/Manifest.ts"
 import * as Grant from "../../contract/protocol/Grant.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { badRequest } from "../api/AdminError.ts"
@@ -8,6 +9,7 @@ import { Catalog } from "../catalog/Catalog.ts"
 import * as AdminDomain from "../domains/AdminDomain.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
 import * as Domains from "../domains/Domains.ts"
+import * as OriginDeploy from "./OriginDeploy.ts"
 
 export const parse = (text: string): Effect.Effect<string, AdminError.AdminError> =>
   Effect.mapError(Effect.fromResult(DomainPattern.parse(text)), badRequest)
@@ -53,33 +55,70 @@ export const authorize = Effect.fnUntraced(function*(grant: Grant.Grant | undefi
   }
 })
 
-/** Checks a deploy's domains before anything changes. Run the returned `commit` effect once the version has been
- * published. */
-export const prepare = Effect.fnUntraced(
-  function*(name: string, requested: ReadonlyArray<string> = [], grant?: Grant.Grant, donors?: ReadonlyArray<string>) {
-    const request = { function: name, domains: yield* parseAll(requested), donors }
-    yield* authorize(grant, request)
-    yield* Effect.catchTag(Domains.check(request), "DomainTaken", conflict(name, ", so nothing was deployed"))
-    const all = [...new Set([...request.domains, ...(yield* Domains.byFunction).get(name) ?? []])]
-    return {
-      all,
-      warnings: yield* AdminDomain.warnings(name, request.domains),
-      commit: Domains.add(request).pipe(
-        Effect.catchTag("DomainTaken", conflict(name, `, so ${name} was deployed without it`)),
-        Effect.as(all.length === 0 ? {} : { domains: all })
-      )
-    }
+interface Request extends OriginDeploy.Request {
+  readonly domains?: ReadonlyArray<string>
+  readonly grant?: Grant.Grant | undefined
+  readonly donors?: ReadonlyArray<string>
+  readonly moving?: ReadonlySet<string>
+}
+
+/** Returns the domains that an earlier deploy declared, and that this one neither declares nor requests. */
+const findDropped = Effect.fnUntraced(function*(request: Request, isRequested: (domain: string) => boolean) {
+  const { alias = Manifest.live, declared, keep, moving, name, replace } = request
+  if (declared === undefined || alias !== Manifest.live) return []
+
+  const dropped = (yield* Domains.list)
+    .filter((each) => each.function === name && each.isDeclared === true)
+    .map(({ domain }) => domain)
+    .filter((domain) => !isRequested(domain) && moving?.has(domain) !== true)
+  if (declared.isMissing !== true || replace === true || dropped.length === 0) return dropped
+  return keep === true ? [] : yield* OriginDeploy.refuseUnclear(name, dropped)
+})
+
+/** Checks a deploy's domains before anything changes. Run `detach` before the version is published, and `commit` after. */
+export const prepare = Effect.fnUntraced(function*(deploy: Request) {
+  const { declared, donors, grant, name } = deploy
+  const domains = yield* parseAll(deploy.domains ?? [])
+  const listed = declared && (yield* parseAll(declared.domains ?? domains))
+  const request = { function: name, domains, donors, declared: listed }
+  yield* authorize(grant, request)
+  yield* Effect.catchTag(Domains.check(request), "DomainTaken", conflict(name, ", so nothing was deployed"))
+
+  const dropped = yield* findDropped(deploy, (domain) => domains.includes(domain))
+  const all = [...new Set([...domains, ...(yield* Domains.byFunction).get(name) ?? []])]
+    .filter((domain) => !dropped.includes(domain))
+  return {
+    all,
+    dropped,
+    warnings: yield* AdminDomain.warnings(name, domains),
+    detach: dropped.length === 0
+      ? Effect.void
+      : Effect.asVoid(Domains.remove((each) => each.function === name && dropped.includes(each.domain))),
+    commit: Domains.add(request).pipe(
+      Effect.catchTag("DomainTaken", conflict(name, `, so ${name} was deployed without it`)),
+      Effect.as(all.length === 0 ? {} : { domains: all })
+    )
   }
-)
+})
+
+export type Prepared = Effect.Success<ReturnType<typeof prepare>>
 
 /** Restores a function's domains, and returns a warning for each one that now belongs to another function. */
-export const restore = Effect.fnUntraced(function*(name: string, saved: ReadonlyArray<string>, dryRun: boolean) {
+export const restore = Effect.fnUntraced(function*(
+  name: string,
+  { declared, saved }: Readonly<Record<"declared" | "saved", ReadonlyArray<string>>>,
+  dryRun: boolean
+) {
   if (saved.length === 0) return []
   const domains = new Set(yield* parseAll(saved))
   const taken = (yield* Domains.list).filter((each) => each.function !== name && domains.has(each.domain))
   for (const { domain } of taken) domains.delete(domain)
   if (!dryRun) {
-    yield* Effect.catchTag(Domains.add({ function: name, domains: [...domains] }), "DomainTaken", conflict(name))
+    yield* Effect.catchTag(
+      Domains.add({ function: name, domains: [...domains], declared }),
+      "DomainTaken",
+      conflict(name)
+    )
   }
   return taken.map((each) => `${each.domain} cannot be restored to ${name} because it now belongs to ${each.function}`)
 })

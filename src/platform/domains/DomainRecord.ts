@@ -9,8 +9,13 @@ import * as Kind from "../catalog/Kind.ts"
 
 const maxClaims = 4
 
-/** `since` is a Unix time in milliseconds. */
-const Claim = Schema.Struct({ function: Schema.String, since: Schema.Int })
+const Claim = Schema.Struct({
+  function: Schema.String,
+  /** A Unix time in milliseconds. */
+  since: Schema.Int,
+  /** Set if the function's files list the domain, so that it goes when it leaves them. It needs feature level 10. */
+  isDeclared: Schema.optionalKey(Schema.Literal(true))
+})
 type Claim = typeof Claim.Type
 
 const DomainRecord = Schema.Struct({

@@ -97,7 +97,9 @@ export const compare = (before: Manifest.Manifest, after: Manifest.Manifest): Re
     )
   const old = partsOf(before)
   const next = partsOf(after)
-  return [...new Set([...old.keys(), ...next.keys()])].filter((key) => old.get(key) !== next.get(key))
+  const parts = [...new Set([...old.keys(), ...next.keys()])].filter((key) => old.get(key) !== next.get(key))
+  // The origins change with most settings, so they are worth naming only on their own.
+  return parts.length > 1 ? parts.filter((key) => key !== "origins") : parts
 }
 
 /** Describes the step from one live version to another. */

@@ -95,7 +95,7 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
   const catalog = yield* Catalog
   const locked = yield* Projects.lock(owner)
   const planned = yield* ProjectPlan.make(locked, request)
-  const { changes, head, leftBehind, log, removals, updates, warnings } = planned
+  const { changes, head, leftBehind, log, removals, unchanged, updates, warnings } = planned
   const found = owner.preview === undefined ? locked : yield* openCopy(locked, request, planned)
   const opened = yield* open(found, request, planned)
   // Publishing reports any code that is lost.
@@ -116,6 +116,7 @@ export const deploy = Effect.fn("ProjectDeploy.deploy")(function*(
 
   const logged = yield* Projects.replace(opened, yield* ProjectHistory.append(opened, log))
   const notes = [...warnings, ...yield* ProjectSwitch.publish(moves)]
+  yield* Effect.forEach(unchanged, ({ validated }) => validated.domains.commit, { discard: true })
   // No gateway may still run a version that calls a function which is about to go.
   notes.push(...yield* ProjectSwitch.confirm(moves.map(({ manifest }) => manifest.name)))
   yield* ProjectSwitch.remove(owner, removals)

@@ -3,6 +3,7 @@
  * A function is unchanged if a deploy would produce its live version, so a plan also finds changes made by hand. */
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import * as Struct from "effect/Struct"
 import type * as Manifest from "../../contract/Manifest.ts"
 import type * as Grant from "../../contract/protocol/Grant.ts"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
@@ -38,6 +39,8 @@ export interface Update {
 export interface Plan {
   readonly changes: ReadonlyArray<ProjectSchemas.Change>
   readonly updates: ReadonlyArray<Update>
+  /** The functions that only need their domains recorded as declared. */
+  readonly unchanged: ReadonlyArray<Update>
   readonly removals: ReadonlyArray<string>
   readonly log: ReadonlyArray<ProjectRecord.Undo>
   /** The project after the deploy, without the domains that were added by hand. */
@@ -95,11 +98,15 @@ const planOne = Effect.fnUntraced(function*(
 ) {
   const { domains = [], name } = settings
   const catalog = yield* Catalog
-  const validated = yield* deployer.validate(settings)
+  // `checkName` has decided about a function that is in a project.
+  const isNameDerived = settings.isNameDerived === true && !live.functions.get(name)?.manifest?.options?.project
+  const validated = yield* deployer.validate({ declared: {}, ...settings, isNameDerived })
   const manifest = yield* catalog.identify(validated.deployment, { bundle, size })
 
   const others = [
-    ...domains.some((domain) => live.domains.get(domain) !== name) ? ["domains"] : [],
+    ...validated.domains.dropped.length > 0 || domains.some((domain) => live.domains.get(domain) !== name)
+      ? ["domains"]
+      : [],
     ...Option.toArray(yield* catalog.describe(name)).flatMap((found) => Changes.findRival(found) ?? [])
   ]
   const change = Description.toChange(name, { before: live.functions.get(name)?.manifest, after: manifest }, others)
@@ -141,27 +148,40 @@ const inCopy = (declared: ProjectSchemas.Declared, { isEnvironment, preview }: R
   return { ...declared, options: isEnvironment === true ? { ...options, environment: preview } : options }
 }
 
+/** Puts the domains in canonical form, and fails if two functions have the same name or domain. */
+const parseFunctions = Effect.fnUntraced(function*(request: Request) {
+  const functions = yield* Effect.forEach(
+    request.functions,
+    (each) =>
+      Effect.map(DomainDeploy.parseAll(each.domains ?? []), (domains) => ({ ...inCopy(each, request), domains }))
+  )
+  const names = functions.map(({ name }) => name)
+  const duplicate = findDuplicate(names) ?? findDuplicate(functions.flatMap(({ domains }) => domains))
+  if (duplicate !== undefined) {
+    return yield* AdminError.badRequest(`two functions claim ${duplicate}: give it to only one`)
+  }
+  return functions
+})
+
+const warnOfKept = (planned: ReadonlyArray<Update>): ReadonlyArray<string> =>
+  about(
+    planned.flatMap(({ manifest, validated }) => validated.kept.map((each) => `${each} of ${manifest.name}`)),
+    "earlier flags and updates still set"
+  )
+
 export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord, request: Request) {
   const { owner } = record
+  const { takeOver = false } = request
   if (record.isEnvironment && request.isEnvironment !== true) {
     return yield* AdminError.badRequest(
       `${owner.preview} is an environment of ${owner.name}: give the preview another name`
     )
   }
 
-  const functions = yield* Effect.forEach(
-    request.functions,
-    (each) =>
-      Effect.map(DomainDeploy.parseAll(each.domains ?? []), (domains) => ({ ...inCopy(each, request), domains }))
-  )
+  const functions = yield* parseFunctions(request)
   const names: ReadonlyArray<string> = functions.map(({ name }) => name)
-  const duplicate = findDuplicate(names) ?? findDuplicate(functions.flatMap(({ domains }) => domains))
-  if (duplicate !== undefined) {
-    return yield* AdminError.badRequest(`two functions claim ${duplicate}: give it to only one`)
-  }
-
   const grant = yield* ProjectAccess.claim(request.grant, record, functions)
-  for (const name of names) yield* checkName(owner, name, request.takeOver === true)
+  for (const name of names) yield* checkName(owner, name, takeOver)
   const before = yield* Projects.observe(owner, names)
   const gone = [...before.functions].filter(([name]) => !names.includes(name))
   const isLasting = owner.preview === undefined || request.isEnvironment === true
@@ -174,18 +194,24 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
     : []
   const guesses = yield* ProjectGuard.refuse(losses)
 
+  const isPromoted = request.isEnvironment === true && !record.isEnvironment && !record.isRemoved
+  // Any token for previews could have set the flags of a plain preview.
+  const choices = isPromoted ? { replace: true } : Struct.pick(request, ["keep", "replace"])
   const donors = [...names, ...removals]
+  const shared = { ...choices, takeOver, grant, owner, donors, moving: new Set(declared.keys()) }
   const planned = yield* Effect.forEach(
     functions,
-    (each) => Effect.mapError(planOne({ ...each, grant, owner, donors }, request.deployer, before), blame(each.name))
+    (each) => Effect.mapError(planOne({ ...each, ...shared }, request.deployer, before), blame(each.name))
   )
   const updates = planned.filter(({ change }) => change.status !== "unchanged")
+  const unchanged = planned.filter(({ change }) => change.status === "unchanged")
+  const dropped = planned.flatMap(({ validated }) => validated.domains.dropped)
   const after = Description.make(
     [
       ...Description.withVersions(before, updates.map(({ manifest }) => manifest)).functions,
       ...removals.map((name) => [name, undefined] as const)
     ],
-    [...before.domains, ...declared]
+    [...before.domains, ...dropped.map((domain) => [domain, null] as const), ...declared]
   )
   const recorded = yield* ProjectHistory.head(record)
   const head = Description.filterDomains(after, (domain) => declared.has(domain) || recorded.domains.has(domain))
@@ -198,7 +224,7 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
   ]
   const adopted = changes.filter(({ differences }) => differences?.includes("project") === true).map(({ name }) => name)
   const undeclared = [...head.domains].filter(([domain, name]) => !declared.has(domain) && names.includes(name))
-  const isPromoted = request.isEnvironment === true && !record.isEnvironment && !record.isRemoved
+  const unserved = [...before.domains.keys()].filter((each) => !after.domains.has(each))
   const warnings = [
     ...isPromoted ? [warnOfPromotion(owner)] : [],
     ...warnOfMoves(before, after),
@@ -206,9 +232,11 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
     ...prunes ? [] : yield* ProjectGuard.warnOfUnpruned(before, wanted),
     ...about(adopted, `existing functions become part of ${ProjectNames.describe(owner)}`),
     ...about(undeclared.map(([domain]) => domain), "no longer declared, but served until `shoal domains remove`"),
-    ...about([...before.domains.keys()].filter((each) => !after.domains.has(each)), "no longer served after the prune")
+    ...about(unserved, "no longer served after this deploy"),
+    ...warnOfKept(planned)
   ]
   const leftBehind = yield* ProjectData.leftBehind(before, Description.versionsIn(after))
-  const plan: Plan = { changes, updates, removals, log: Description.logOf(before, after), head, leftBehind, warnings }
+  const log = Description.logOf(before, after)
+  const plan: Plan = { changes, updates, unchanged, removals, log, head, leftBehind, warnings }
   return plan
 })

@@ -1,14 +1,7 @@
 import { afterAll, assert, describe, it } from "@effect/vitest"
-import * as Effect from "effect/Effect"
-import * as Fiber from "effect/Fiber"
-import * as TestClock from "effect/testing/TestClock"
 import * as Path from "node:path"
-import { PassThrough } from "node:stream"
-import * as LiveSettings from "../../../src/cli/deploy/LiveSettings.ts"
-import { Session } from "../../../src/cli/Session.ts"
 import * as Launch from "../../../src/contract/Launch.ts"
 import * as Project from "../../bundler/Project.ts"
-import * as Sessions from "../fixtures/Sessions.ts"
 import * as Projects from "./Projects.ts"
 
 const projects = Projects.make()
@@ -148,23 +141,6 @@ describe("A deploy", () => {
     const { code } = await projects.bundle(Path.join(projects.write({ "soon.mjs": handler }), "soon.mjs"))
     assert.include(Buffer.from(code).toString(), Launch.inferredMark)
   })
-
-  it.effect("continues if nobody answers its question", () =>
-    Effect.gen(function*() {
-      const { printed, session } = Sessions.make()
-      const terminal = { ...session.terminal, interactive: true }
-      const input = () => Object.assign(new PassThrough(), { isTTY: true })
-      const asking = yield* LiveSettings.confirm("shop", ["X"], true).pipe(
-        Effect.provideService(Session, { ...session, terminal, input }),
-        Effect.forkChild
-      )
-      yield* TestClock.adjust("20 seconds")
-      assert.isFalse(yield* Fiber.join(asking))
-      assert.match(
-        printed.stderr,
-        /they are removed\. \[K\/r\/c\] no answer, so they are removed\nwarning: about to remove from shop: X/
-      )
-    }))
 })
 
 describe("A deploy from a Mac", () => {

@@ -81,7 +81,7 @@ describe("AdminApi", () => {
       const params = { name: "hello", version: deployed.version }
       const erase = using(ask, ({ functions }) => functions.erase({ params }))
       assert.deepInclude(yield* Effect.flip(erase), { component: "catalog", reason: "in-use", retryable: false })
-      yield* using(ask, ({ functions }) => functions.deploy({ payload: { service, bundle } }))
+      yield* using(ask, ({ functions }) => functions.deploy({ payload: { service, bundle, replace: true } }))
       assert.deepStrictEqual(yield* erase, { ...params, removed: true, unconfirmed: [] })
       const removed = yield* using(ask, ({ functions }) => functions.remove({ payload: { functionName: "hello" } }))
       assert.isTrue(removed.removed)

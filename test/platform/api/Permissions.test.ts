@@ -59,7 +59,7 @@ describe("a limited deploy token", () => {
       ["POST", "functions", deployment("bank")],
       ["PUT", "functions", deployment("bank", { alias: "test" })],
       ["POST", "functions", deployment("shop-2")],
-      ["POST", "functions", deployment("shop", { keepEnv: true })],
+      ["POST", "functions", deployment("shop")],
       // A size error would reveal the length of the kept variables.
       ["POST", "functions", deployment("bank", { keepEnv: true, env: { A: "x".repeat(16_380) } })],
       ["POST", "functions", deployment("shop", { options: { secrets: { SHOP_KEY: "BANK_KEY" } } })],
@@ -100,7 +100,8 @@ describe("a limited deploy token", () => {
     const { as } = setUp()
     const next = deployment("shop", {
       options: { secrets: { KEY: "SHOP_KEY" } },
-      domains: ["old.test", "Shop.example.com"]
+      domains: ["old.test", "Shop.example.com"],
+      replace: true
     })
     assert.strictEqual(as(limited, "POST", "/system/functions", next).status, 200)
     const other = { ...limited, id: "2", name: "ada" }

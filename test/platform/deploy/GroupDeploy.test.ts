@@ -16,7 +16,8 @@ import { Kv } from "../../../src/platform/kv/Kv.ts"
 import { Secrets } from "../../../src/platform/secrets/Secrets.ts"
 import { type Asked, type Overrides, started } from "../admin/AdminWorld.ts"
 
-const Deployed = Schema.Struct({ version: Schema.String, warnings: Schema.optionalKey(Schema.Array(Schema.String)) })
+const Texts = Schema.optionalKey(Schema.Array(Schema.String))
+const Deployed = Schema.Struct({ version: Schema.String, warnings: Texts, kept: Texts, removed: Texts })
 const read = ({ body }: Asked) => Schema.decodeUnknownSync(Deployed)(body)
 
 const token = (limits: Partial<Grant>): Grant => ({ id: "1", name: "ci", scope: "deploy", ...limits })
@@ -62,7 +63,7 @@ describe("the group option", () => {
     const { version } = read(deploy("shop", {}))
     post("shop/update", { options: { group } })
     post("shop/update", { env: { A: "1" }, options: { keepPrefix: true } })
-    expect(live("shop").options).toEqual({ group, keepPrefix: true })
+    expect(live("shop").options).toMatchObject({ group, keepPrefix: true })
     expect(read(post("shop/update", { reset: ["group", "keepPrefix"], unset: ["A"] })).version).toBe(version)
   })
 
@@ -70,7 +71,7 @@ describe("the group option", () => {
     const { deploy, restore, snapshot } = setUp()
     deploy("shop", { group, keepPrefix: true })
     const saved = snapshot("shop")
-    expect(read(deploy("shop", { keepPrefix: true })).warnings?.join()).toContain(`group (was "main")`)
+    expect(read(deploy("shop", { keepPrefix: true })).kept).toEqual(["group"])
     const versions = saved.versions.map((manifest) => ({ ...manifest, options: { keepPrefix: true } }))
     const { body } = restore({ ...saved, versions })
     expect(body).toMatchObject({ message: expect.stringContaining("does not match its version ID") })
@@ -139,7 +140,7 @@ describe("a limited token", () => {
   it("counts a former member until its versions in the group are erased", () => {
     const { ask, deploy } = setUp()
     const { version } = read(deploy("bank", { group }))
-    deploy("bank", { secrets: { KEY: "BANK_KEY" } })
+    deploy("bank", { secrets: { KEY: "BANK_KEY" } }, undefined, { replace: true })
     expect(deploy("shop", { group }, shopOnly).status).toBe(403)
     ask("b", "DELETE", `/system/functions/bank/versions/${version}`)
     expect(deploy("shop", { group }, shopOnly).status).toBe(200)
@@ -217,8 +218,8 @@ describe("the kv option", () => {
     deploy("shop", { kv })
     const saved = snapshot("shop")
     post("shop/update", { options: { kv: { NEW: true } }, reset: ["kv.OWN"] })
-    expect(live("shop").options).toEqual({ kv: { ALL: "logins", NEW: true } })
-    expect(read(deploy("shop", {})).warnings?.join()).toContain("kv (was")
+    expect(live("shop").options?.kv).toEqual({ ALL: "logins", NEW: true })
+    expect(read(deploy("shop", {}, undefined, { replace: true })).removed).toEqual(["kv.ALL", "kv.NEW"])
     restore(saved)
     expect(live("shop").options).toEqual({ kv })
   })

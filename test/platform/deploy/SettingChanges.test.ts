@@ -1,4 +1,4 @@
-/** Tests which settings a deploy reports as lost. */
+/** Tests which limits count as set. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Manifest from "../../../src/contract/Manifest.ts"
 import type { Options } from "../../../src/contract/options/Options.ts"
@@ -16,36 +16,5 @@ describe("SettingChanges.explicitLimits", () => {
       concurrency: 100,
       instances: 4
     })
-  })
-})
-
-describe("SettingChanges.lost", () => {
-  it("lists removed options and reset limits", () => {
-    const before = version({ memoryMb: 900, bodyBytes: 5, minInstances: 1 }, {
-      runtime: "process",
-      singleInstance: true,
-      schedules: [{ cron: "0 3 * * *" }, { cron: "0 4 * * *" }],
-      jobs: { attempts: 2, concurrency: 1 }
-    })
-    const after = version({ memoryMb: 512 }, {
-      runtime: "process",
-      schedules: [{ cron: "0 4 * * *" }],
-      jobs: { attempts: 3 }
-    })
-    assert.deepStrictEqual(SettingChanges.lost(before, after), [
-      "memoryMb (was 900)",
-      "bodyBytes (was 5)",
-      "minInstances (was 1)",
-      "singleInstance (was true)",
-      `{"cron":"0 3 * * *"} from schedules`,
-      "jobs.concurrency (was 1)"
-    ])
-  })
-
-  it("ignores new values, secrets and a change of runtime", () => {
-    const before = version({ timeoutMs: 50 }, { affinity: "cookie", secrets: { A: "A" } })
-    const after = version({ timeoutMs: 60, memoryMb: 512 }, { affinity: "header:X", runtime: "process" })
-    assert.isEmpty(SettingChanges.lost(before, after))
-    assert.isEmpty(SettingChanges.lost(version({ memoryMb: 512 }), version({ memoryMb: 512 }, { runtime: "process" })))
   })
 })

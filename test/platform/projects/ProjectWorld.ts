@@ -39,6 +39,8 @@ export const make = (overrides: AdminWorld.Overrides = {}) => {
     }
   )
 
+  const live = (name: string) => cluster.get(cluster.catalog("b").resolve(name, undefined))
+
   return {
     ...world,
     deploying,
@@ -53,7 +55,8 @@ export const make = (overrides: AdminWorld.Overrides = {}) => {
       const unset = Object.keys(variables).filter((each) => variables[each] === undefined)
       return ask("b", "POST", `/system/functions/${name}/update`, { env: variables, unset, persist: true })
     },
-    variables: (name: string) => cluster.get(cluster.catalog("b").resolve(name, undefined)).env,
+    live,
+    variables: (name: string) => live(name).env,
     /** Maps each function to its live code, and each domain to its function. */
     state: (): Readonly<Record<string, string | undefined>> => {
       const catalog = cluster.catalog("c")

@@ -25,7 +25,7 @@ describe("a project", () => {
     deployAlone("bank", "x")
     deploy({ a: { code: "1", domains: ["a.test"] }, b: "1" })
     const before = digest()
-    expect(deploy({ a: "1" }).body).toMatchObject({
+    expect(deploy({ a: { code: "1", domains: ["a.test"] } }).body).toMatchObject({
       revision: 1,
       functions: [{ status: "unchanged" }, { status: "gone" }]
     })

@@ -74,6 +74,8 @@ describe("the dashboard", () => {
     await page.shows("typed")
     await page.shows(/Calls\s+Errors[^]*greet-you\s+1\s+0\s/)
     await Visit.drop(page, "greet-you.js", "export default () => new Response('another answer')")
+    await page.shows("Replace greet-you?")
+    await page.click("Replace", ".notice button")
     await until("the other version answers", async () => {
       const text = await page.text()
       if (text.includes("another answer")) return true

@@ -1,7 +1,6 @@
 /** Habits of real apps and their operators that a stricter default could break. */
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
-import { execFile, spawn } from "node:child_process"
-import { once } from "node:events"
+import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { promisify } from "node:util"
@@ -140,22 +139,6 @@ print(client.getresponse().read().decode())`
     await expect.poll(() => /ended 2 detached processes.*background process/.test(output) || Fs.existsSync(at("job")))
       .toBe(true)
     expect(await run(["run", "shop", "--", "true | true"])).not.toContain("detached")
-  })
-
-  it("a slow answer keeps the settings, unless the question said otherwise", async () => {
-    await deploy("asked", { "index.js": "export default () => new Response(`${process.env.X}`)" }, "--env=X=kept")
-    const child = spawn("script", ["-qec", commandLine("deploy", at("asked")), "/dev/null"], {
-      env: { ...process.env, ...env, CI: "", TERM: "xterm" }
-    })
-    let output = ""
-    let timer: NodeJS.Timeout | undefined
-    child.stdout.on("data", (data) => {
-      if ((output += data).includes("[K/r/c]")) timer ??= setTimeout(() => child.stdin.write("\n"), 35_000)
-    })
-    await once(child, "close")
-    clearTimeout(timer)
-    const isAnnounced = /in 20 seconds, they are removed\. \[K\/r\/c\]/.test(output)
-    expect((await get("asked")).body, output).toBe(isAnnounced ? "undefined" : "kept")
   })
 
   it("the pause of snapshots can be turned off", async () => {

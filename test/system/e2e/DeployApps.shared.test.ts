@@ -111,7 +111,7 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
     assert.deepStrictEqual([await get("site/a/b"), await get("site/main.js")], Object.values(files))
   })
 
-  it("keeps variables on request, and otherwise warns about losing them", async () => {
+  it("keeps the variables of earlier flags, and names those that --replace removes", async () => {
     const files = {
       "index.js": `export const handler = async (event) => ({ statusCode: 200, body: process.env.A + process.env.B })`
     }
@@ -120,6 +120,6 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
     const second = await deploy("hook", files, "--env", "B=c", "--keep-env", "--concurrency", "1")
     assert.notInclude(second.stderr, "warning")
     assert.strictEqual(await get("hook"), "ac")
-    assert.match((await deploy("hook", files, "--env", "B=d")).stderr, /warning: this deploy removed A from/)
+    assert.match((await deploy("hook", files, "--env", "B=d", "--replace")).stdout, /removed: concurrency, env\.A\n/)
   })
 })

@@ -88,6 +88,30 @@ export default () => {
     }
   })
 
+  it("keeps no value that has left a local file", async () => {
+    const folder = await mkdtemp(Path.join(Os.tmpdir(), "shoal-dev-test-"))
+    const fields = { envFile: "production.env", secrets: ["LOCAL_TOKEN"] }
+    Project.write(folder, {
+      "function.json": JSON.stringify({ name: "local", ...fields }),
+      "index.js": `export default (_, env) => new Response([env.LEVEL, env.LOCAL_TOKEN].join())`,
+      ".env.local": "LEVEL=debug\nLOCAL_TOKEN=local-token\n"
+    })
+    const dev = start(["--nodes", "1", "--port", "0", folder], { ...process.env, SHOAL_KEY: btoa("x".repeat(32)) })
+    try {
+      await ready(dev)
+      const answer = async () => (await request(`${dev.servers().at(-1)}/function/local`)).body
+      assert.strictEqual(await answer(), "debug,local-token")
+      await writeFile(Path.join(folder, ".env.local"), "LOCAL_TOKEN=local-token\n")
+      await waitUntil("the variable is gone", async () => await answer() === ",local-token")
+      await writeFile(Path.join(folder, ".env.local"), "")
+      await waitUntil("the secret is gone", async () => !(await answer()).includes("local-token"))
+    } finally {
+      dev.child.kill("SIGINT")
+      await waitUntil("dev has ended", async () => dev.exited() !== undefined)
+      await rm(folder, { recursive: true, force: true, maxRetries: 5 })
+    }
+  })
+
   it("lets every kind of Node.js function call a local domain", async () => {
     const folder = await mkdtemp(Path.join(Os.tmpdir(), "shoal-dev-test-"))
     const call = `(await fetch(\`http://shop.localhost:\${request.url.split("?")[1]}/api/items\`)).text()`

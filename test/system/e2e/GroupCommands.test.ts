@@ -42,10 +42,10 @@ describe("groups", () => {
     assert.match((await succeed("versions", "cart")).stdout, / shop +live/)
   })
 
-  it("keeps the group with --keep, and warns when a plain deploy removes it", async () => {
-    await succeed("deploy", write("cart"), "--keep")
+  it("keeps the group in a deploy, unless that replaces the settings", async () => {
+    await succeed("deploy", write("cart"))
     assert.strictEqual(await groupOf("cart"), "shop")
-    assert.include((await succeed("deploy", write("cart"))).stderr, `about to remove from cart: group (was "shop")`)
+    assert.include((await succeed("deploy", write("cart"), "--replace")).stdout, "removed: group")
     assert.isUndefined(await groupOf("cart"))
   })
 
