@@ -118,6 +118,8 @@ export class CatalogRpc extends RpcGroup.make(
       asOf: Schema.optionalKey(Schema.Int),
       /** Set if the move is not a rollback. */
       isDeploy: Schema.optionalKey(Schema.Boolean),
+      /** The version that a rollback of the live alias returns to, if the draft has other variables. */
+      returnsTo: Schema.optionalKey(Manifest.Digest),
       by: Schema.optionalKey(Aliases.Token),
       ...epochField
     },

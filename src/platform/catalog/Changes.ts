@@ -47,6 +47,29 @@ export const deploy = (before: FunctionRecord, { alias, asOf, at, by, fresh, isD
   return { ...CatalogState.deployment({ manifest, alias, stamp, at, over, by }), aborted }
 }
 
+/** Makes `manifest` live as a rollback to the version `returnsTo`, from which it differs only by `shoal env`.
+ *
+ * The history gets a move to that version first, so that the next rollback goes further back. Both moves are in one
+ * change, because two writes would serve the old variables in between. */
+export const rollback = (before: FunctionRecord, { at, by, manifest, nextStamp, returnsTo }: {
+  readonly manifest: Manifest.Manifest
+  readonly returnsTo: string
+  readonly nextStamp: () => Stamp.Stamp
+  readonly at: number
+  readonly by?: Aliases.Token | undefined
+}): FunctionRecord => {
+  const history = before.aliases[Manifest.live] ?? []
+  const over = history[0]?.stamp
+  const passed: Aliases.Move = { stamp: nextStamp(), version: returnsTo, at, ...over && { over }, ...by && { by } }
+  const stamp = nextStamp()
+  const change = CatalogState.deployment({ manifest, alias: Manifest.live, stamp, at, over: passed.stamp, by })
+  return {
+    ...change,
+    aliases: { [Manifest.live]: [...change.aliases[Manifest.live] ?? [], passed] },
+    aborted: [...Conflicts.dismissals(before), Aliases.redeployMarker(stamp)]
+  }
+}
+
 /** The number of moves in a row to the same version that a history gets if another master may have written. */
 const maxRepeats = 3
 

@@ -4,6 +4,7 @@ import { abridge } from "../../os/text/Phrase.ts"
 import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Changes from "../catalog/Changes.ts"
+import * as EnvVariables from "../catalog/EnvVariables.ts"
 import * as Values from "../stored/Values.ts"
 import * as Description from "./Description.ts"
 import * as KeptVariables from "./KeptVariables.ts"
@@ -38,7 +39,7 @@ export const announce = (record: Record, { changes, target }: Plan): string => {
 const warnOfVariables = ({ after, before }: Plan): ReadonlyArray<string> =>
   Description.versionsIn(after).flatMap((next) => {
     const live = before.functions.get(next.name)?.manifest
-    const undone = live === undefined ? [] : KeptVariables.differences(live, next)
+    const undone = live === undefined ? [] : EnvVariables.differences(live, next)
     return undone.length === 0 ? [] : [
       `${next.name}: the rollback also undoes \`shoal env\` for ${abridge(undone, maxNames)}. ` +
       "--keep-env prevents that"

@@ -1,4 +1,5 @@
-/** Rolls a function back to an earlier version, including its assets, limits and environment.
+/** Rolls a function back to an earlier version, including its assets and settings. The variables of `shoal env` stay
+ * as they are, unless the caller names the version.
  *
  * During a rollout, the default target is the baseline. In-flight calls finish on the version they started on.
  * Invariants: F3 (a planned change drops no call). */
@@ -9,9 +10,11 @@ import * as Schema from "effect/Schema"
 import * as Manifest from "../../contract/Manifest.ts"
 import type { Starter } from "../../contract/StartupCheck.ts"
 import { Catalog } from "../catalog/Catalog.ts"
-import { NotFound } from "../catalog/CatalogRpc.ts"
+import { Invalid, NotFound } from "../catalog/CatalogRpc.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Conflicts from "../catalog/Conflicts.ts"
+import * as EnvVariables from "../catalog/EnvVariables.ts"
+import * as Versions from "../stored/Versions.ts"
 import type { RolloutController } from "./RolloutController.ts"
 
 /** The rollback target is missing or ambiguous. The live version is unchanged. Retry with a version that
@@ -26,7 +29,8 @@ export class NoVersion extends Schema.TaggedError<NoVersion>()("NoVersion", {
   override get message(): string {
     const list = `run \`shoal versions ${this.name}\` to list the retained versions`
     if (this.wanted === undefined) {
-      return `${this.name} has no previous version, so specify the version to roll back to: ${list}`
+      return `${this.name} has no previous version, apart from changes of \`shoal env\`, which a rollback keeps. ` +
+        `Specify the version to roll back to: ${list}`
     }
     return this.fitting === 0
       ? `${this.name} has no version ${this.wanted}: ${list}`
@@ -71,6 +75,22 @@ const current = Effect.fnUntraced(function*(name: string) {
   return yield* new NotFound({ name, unavailable: false })
 })
 
+/** Returns `target` with the variables of `shoal env` that `live` has. */
+const withVariablesOf = Effect.fnUntraced(function*(live: Manifest.Manifest | undefined, target: Manifest.Manifest) {
+  const names = live === undefined ? [] : EnvVariables.differences(live, target)
+  if (names.length === 0) return target
+
+  const draft = EnvVariables.copy(target, names, live)
+  if (!Schema.is(Manifest.Manifest)(draft)) {
+    return yield* new Invalid({
+      detail: `the previous version of ${target.name} has no room for the variables of \`shoal env\`: ` +
+        `unset some, or roll back without them with --to ${target.version.slice(0, 12)}`
+    })
+  }
+  const limits = Versions.toGiven(draft.limits, Manifest.defaults)
+  return yield* (yield* Catalog).identify({ ...draft, limits }, { bundle: draft.bundle, size: draft.size })
+})
+
 /** Rolls back to the version whose ID starts with `version`, or to the previous version by default. The startup check
  * is skipped if there is no `starter` or the node has no spare capacity. This is acceptable because the target version
  * has run before. */
@@ -88,16 +108,17 @@ export const rollback = Effect.fn("Rollback.rollback")(function*<E = never, R = 
   const live = CatalogState.current(record, Manifest.live)?.version
   const ended = rollouts === undefined ? undefined : Option.getOrUndefined(yield* rollouts.end(name))
   const next = ended?.from === live ? ended?.to : undefined
-  const manifest = yield* Effect.fromResult(
+  const target = yield* Effect.fromResult(
     targetOf(record, next === undefined || version !== undefined ? version : live)
   )
+  const manifest = version === undefined ? yield* withVariablesOf(CatalogState.liveOf(record), target) : target
   if (manifest.version !== live) yield* options.check?.(manifest) ?? Effect.void
   const former = next !== undefined && manifest.version === live ? next : live
   const dismissesConflict = version !== undefined && Conflicts.of(record).length > 0
   // If a promotion is pending, move the alias even though the target is already live. The promotion's compare-and-swap
   // then fails, so it cannot undo this rollback.
   if (live !== manifest.version || ended?.verdict?.outcome === "promoted" || dismissesConflict) {
-    const publish = catalog.point({ manifest })
+    const publish = catalog.point({ manifest, ...manifest !== target && { returnsTo: target.version } })
     yield* starter === undefined ? publish : starter(manifest).pipe(
       Effect.andThen(publish),
       Effect.scoped,

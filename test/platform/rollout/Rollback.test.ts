@@ -111,7 +111,7 @@ describe("a rollback", () => {
     const error = cluster.error(back("c"))
     assert.match(
       String(error.message),
-      /no previous version, so specify the version to roll back to: run `shoal versions hello`/
+      /no previous version, .*Specify the version to roll back to: run `shoal versions hello`/
     )
     assert.strictEqual(cluster.live("a", "hello"), first)
     const fourth = deploy("4")
