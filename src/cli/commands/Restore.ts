@@ -9,6 +9,7 @@ import * as BackupFile from "../input/BackupFile.ts"
 import * as BackupSecrets from "../input/BackupSecrets.ts"
 import * as Progress from "../output/Progress.ts"
 import * as Table from "../output/Table.ts"
+import * as RestoreChecklist from "../restore/RestoreChecklist.ts"
 import * as RestoreGuard from "../restore/RestoreGuard.ts"
 import * as RestoreKeys from "../restore/RestoreKeys.ts"
 import * as RestoreSources from "../restore/RestoreSources.ts"
@@ -113,10 +114,11 @@ const carryOut = Effect.fnUntraced(function*(job: Job & { readonly flags: Flags 
 })
 
 const conclude = Effect.fnUntraced(function*(
-  { flags, sources }: Job & { readonly flags: Flags },
+  job: Job & { readonly flags: Flags },
   done: Results,
   missing: ReadonlyArray<string>
 ) {
+  const { flags, sources } = job
   const { dryRun } = flags
   const { functions, namespaces, secrets, tokens, volumes } = done
   const backups = sources.map(({ functions, inventory: { createdAt }, path, volumes }) => ({
@@ -126,6 +128,7 @@ const conclude = Effect.fnUntraced(function*(
     volumes: [...volumes]
   }))
   const { createdAt = "", file = flags.file } = backups[0] ?? {}
+  const toSetUp = dryRun ? [] : yield* RestoreChecklist.make(job, done)
   const result = {
     file,
     createdAt,
@@ -136,7 +139,8 @@ const conclude = Effect.fnUntraced(function*(
     missing,
     ...volumes.length > 0 && { volumes },
     ...namespaces.length > 0 && { namespaces },
-    backups
+    backups,
+    ...toSetUp.length > 0 && { toSetUp }
   }
   const conflicts = functions.filter(({ outcome }) => outcome === "conflict").map(({ name }) => name)
   if (conflicts.length > 0 && !dryRun && flags.keepCode !== true) {
@@ -157,6 +161,10 @@ const conclude = Effect.fnUntraced(function*(
   const older = backups.length > 1 ? ` and ${pluralize(backups.length - 1, "earlier backup")}` : ""
   const summary = `${dryRun ? "would restore" : "restored"} ${changed} from the backup created at ${createdAt}${older}`
   yield* Inspect.report(flags, result, summary)
+  if (flags.json || toSetUp.length === 0) return
+
+  const items = toSetUp.map((item) => `  ${Table.clean(item)}\n`).join("")
+  yield* (yield* Session).printError(`the backup did not restore these, so set up again any that you had:\n${items}`)
 })
 
 export const restore = Effect.fn("Restore.restore")(function*(given: Flags) {

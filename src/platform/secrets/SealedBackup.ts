@@ -23,10 +23,13 @@ export class BackupLocked extends Schema.TaggedError<BackupLocked>()("BackupLock
 
 interface Definition<A> {
   readonly kind: Kind.Kind<A>
+  /** The kind that the backup's entries have, if a record has several sealed values. Default: the record's. */
+  readonly entryKind?: string
   readonly nameOf: (record: A) => string
   /** Returns undefined if the record has nothing to back up. */
   readonly sealedOf: (record: A) => Sealed | undefined
-  readonly withSealed: (record: A, sealed: Sealed) => A
+  /** A restore passes the cluster's `current` record. */
+  readonly withSealed: (record: A, sealed: Sealed, current?: A) => A
 }
 
 export interface SealedBackup<R = never> {
@@ -51,14 +54,14 @@ const chainOf = Effect.fnUntraced(function*({ key }: PassphraseKey) {
 })
 
 const save = Effect.fnUntraced(function*<A>(definition: Definition<A>, passphrase: PassphraseKey | undefined) {
-  const { kind, nameOf, sealedOf, withSealed } = definition
+  const { kind, entryKind = kind.name, nameOf, sealedOf, withSealed } = definition
   const sealing = yield* Sealing
   const all: Array<Saved> = []
   for (const [id, record] of yield* (yield* Catalog).values(kind)) {
     const sealed = sealedOf(record)
     if (sealed === undefined) continue
     const toEntry = (sealed: Sealed): Saved => ({
-      kind: kind.name,
+      kind: entryKind,
       id,
       name: nameOf(record),
       key: KeyChain.keyIdOf(sealed),
@@ -101,7 +104,7 @@ const restore = Effect.fnUntraced(function*<A>({ kind, sealedOf, withSealed }: D
   const catalog = yield* Catalog
   const sealing = yield* Sealing
   const { id, name, record: text } = request.saved
-  const result = (outcome: Restored["outcome"]): Restored => ({ kind: kind.name, name, outcome })
+  const result = (outcome: Restored["outcome"]): Restored => ({ kind: request.saved.kind, name, outcome })
   const sealedIn = (record: A | undefined) => record === undefined ? undefined : sealedOf(record)
   const record = Option.getOrUndefined(kind.decode(text))
   const sealed = sealedIn(record)
@@ -110,12 +113,14 @@ const restore = Effect.fnUntraced(function*<A>({ kind, sealedOf, withSealed }: D
   if (existing !== undefined && (yield* Effect.isSuccess(sealing.open(existing)))) return result("kept")
   const value = yield* unlock(request, sealed)
   if (request.dryRun === true) return result("restored")
-  const restored = withSealed(record, yield* sealing.seal(value))
+  const resealed = yield* sealing.seal(value)
   return yield* catalog.update(
     kind,
     id,
     (current) =>
-      (sealedIn(current) ?? existing) === existing ? Result.succeed(restored) : Result.fail({ _tag: "Kept" } as const)
+      (sealedIn(current) ?? existing) === existing
+        ? Result.succeed(withSealed(record, resealed, current))
+        : Result.fail({ _tag: "Kept" } as const)
   ).pipe(
     Effect.andThen(Unconfirmed.report(catalog.follow(id))),
     Effect.as(result("restored")),
@@ -124,7 +129,7 @@ const restore = Effect.fnUntraced(function*<A>({ kind, sealedOf, withSealed }: D
 })
 
 export const section = <A>(definition: Definition<A>): Section => ({
-  kind: definition.kind.name,
+  kind: definition.entryKind ?? definition.kind.name,
   save: (passphrase) => save(definition, passphrase),
   restore: (request) => restore(definition, request)
 })

@@ -1,7 +1,6 @@
 /** The master's alerting, in simulated time. It evaluates every 15 seconds. */
 import * as AlertMessage from "../../../src/platform/health/alerts/AlertMessage.ts"
-import * as AlertRecord from "../../../src/platform/health/alerts/AlertRecord.ts"
-import type { Announced } from "../../../src/platform/health/alerts/Announced.ts"
+import * as Announced from "../../../src/platform/health/alerts/Announced.ts"
 import * as Incidents from "../../../src/platform/health/alerts/Incidents.ts"
 import { makeQuotas } from "../../../src/platform/health/alerts/Quota.ts"
 import * as Check from "../../../src/platform/health/doctor/Check.ts"
@@ -16,12 +15,12 @@ export class Master {
   readonly #quotaOf = makeQuotas()
   #now = 0
 
-  constructor(stored: ReadonlyArray<Announced> = []) {
+  constructor(stored: ReadonlyArray<Announced.Announced> = []) {
     this.state = Incidents.restore(stored)
   }
 
   watch(seconds: number, results: Check.Results, unheard: ReadonlyArray<string> = []) {
-    const isUnknown = ({ source }: Announced) => source._tag === "Node" && unheard.includes(source.id)
+    const isUnknown = ({ source }: Announced.Announced) => source._tag === "Node" && unheard.includes(source.id)
     for (let at = 0; at < seconds * 1000; at += roundMs) {
       this.state = Incidents.observe(this.state, { problems: results.filter(Check.isProblem), isUnknown }, roundMs)
       this.#now += roundMs
@@ -37,7 +36,7 @@ export class Master {
 
   /** The catalog's record of the announced problems. */
   get record() {
-    return AlertRecord.announced.encode(Incidents.toStored(this.state))
+    return Announced.kind.encode(Incidents.toStored(this.state))
   }
 
   get successor() {

@@ -5,6 +5,7 @@
 import * as Hash from "effect/Hash"
 import * as Schema from "effect/Schema"
 import * as TextHash from "../../../library/swim/TextHash.ts"
+import * as Kind from "../../catalog/Kind.ts"
 import * as Check from "../doctor/Check.ts"
 
 const Source = Schema.Union([
@@ -116,3 +117,6 @@ export const findCovered = (entry: Announced, problems: ReadonlyArray<Check.Prob
   // A function's dead jobs and its late ones have different remedies.
   return check === "jobs" ? named.filter((each) => alike.includes(each)) : named
 }
+
+/** The latest write wins. */
+export const kind = Kind.make({ name: "incidents", schema: Schema.Array(Announced) })

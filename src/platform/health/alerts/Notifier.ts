@@ -16,11 +16,11 @@ import * as Problems from "../../../library/actor/Problems.ts"
 import { ClusterManager } from "../../../library/cluster/ClusterManager.ts"
 import * as HttpRequest from "../../../os/net/HttpRequest.ts"
 import * as SystemError from "../../../os/SystemError.ts"
+import * as AlertRecord from "../../backup/AlertRecord.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import { Sealing } from "../../secrets/Sealing.ts"
 import * as AlertMessage from "./AlertMessage.ts"
-import * as AlertRecord from "./AlertRecord.ts"
-import type { Announced } from "./Announced.ts"
+import * as Announced from "./Announced.ts"
 import * as Incidents from "./Incidents.ts"
 import { makeQuotas } from "./Quota.ts"
 
@@ -48,8 +48,8 @@ export const readSettings = Catalog.use(({ value }) =>
 
 export const readAnnounced = Catalog.use(({ value }) =>
   Effect.map(
-    value(AlertRecord.announced, AlertRecord.name),
-    Option.getOrElse((): ReadonlyArray<Announced> => [])
+    value(Announced.kind, AlertRecord.name),
+    Option.getOrElse((): ReadonlyArray<Announced.Announced> => [])
   )
 )
 
@@ -132,11 +132,11 @@ export const make = Effect.gen(function*() {
     yield* Metric.update(notifications, 1)
   })
   const hasUnsaved = Effect.map(readAnnounced, (stored) => {
-    const keysOf = (list: ReadonlyArray<Announced>) =>
+    const keysOf = (list: ReadonlyArray<Announced.Announced>) =>
       list.map(({ hashes = "", key }) => `${key} ${hashes}`).sort().join()
     return keysOf(stored) !== keysOf(Incidents.toStored(state))
   })
-  const save = catalog.update(AlertRecord.announced, AlertRecord.name, () => Result.succeed(Incidents.toStored(state)))
+  const save = catalog.update(Announced.kind, AlertRecord.name, () => Result.succeed(Incidents.toStored(state)))
 
   yield* Effect.addFinalizer(() => Effect.forEach(["webhook", "heartbeat URL"], Problems.resolve))
   // A heartbeat vouches for the evaluation too.

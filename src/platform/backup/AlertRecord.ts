@@ -1,11 +1,8 @@
-/** The catalog's records of alerts: the operator's URLs, and the failures that have been announced. PURE.
- *
- * The latest write wins. */
+/** The catalog's record of the operator's URLs for alerts. A backup includes it. The latest write wins. PURE. */
 import * as Schema from "effect/Schema"
-import * as Manifest from "../../../contract/Manifest.ts"
-import { Format } from "../../api/AlertSchemas.ts"
-import * as Kind from "../../catalog/Kind.ts"
-import { Announced } from "./Announced.ts"
+import * as Manifest from "../../contract/Manifest.ts"
+import { Format } from "../api/AlertSchemas.ts"
+import * as Kind from "../catalog/Kind.ts"
 
 export const name = Manifest.FunctionName.make("cluster")
 
@@ -21,4 +18,3 @@ export type Settings = typeof Settings.Type
 export const off: Settings = { webhook: null, format: "json", heartbeat: null }
 
 export const settings = Kind.make({ name: "alerts", schema: Settings })
-export const announced = Kind.make({ name: "incidents", schema: Schema.Array(Announced) })
