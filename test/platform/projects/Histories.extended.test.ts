@@ -1,10 +1,11 @@
-/** Runs random commands against a project, and compares the cluster with a model of the rules in the guide to projects.
+/** Runs random commands against a project and a single function, and compares the cluster with a model of the manual.
  * Set SEED and SEEDS to try other histories. */
 import { expect, it } from "@effect/vitest"
 import process from "node:process"
 import * as Prng from "../../../src/library/swim/Prng.ts"
 import type { Listed, Outcome } from "../../../src/platform/api/ProjectSchemas.ts"
 import type { Asked } from "../admin/AdminWorld.ts"
+import { commands as functionCommands, FunctionHistory } from "./FunctionHistory.ts"
 import * as ProjectWorld from "./ProjectWorld.ts"
 
 /** Maps each function to its code, and each domain to its function. */
@@ -97,10 +98,23 @@ class History {
 
   edit() {
     const [name, other] = [this.pick(names), this.pick(names)]
-    const kind = this.pick(["code", "code", "code", "domain", "rename", "rename", "delete", "none", "none"])
+    const kind = this.pick([
+      "code",
+      "code",
+      "code",
+      "domain",
+      "domain",
+      "undeclare",
+      "rename",
+      "rename",
+      "delete",
+      "none",
+      "none"
+    ])
     if (kind === "code") this.source = { ...this.source, [name]: `${name}${this.counter++}` }
     else if (!(name in this.source)) return
     else if (kind === "domain") this.source = { ...this.source, [this.pick(domains)]: name }
+    else if (kind === "undeclare") this.source = without({ ...this.source, [this.pick(domains)]: undefined })
     else if (kind === "delete" && other !== name && other in this.source) {
       this.source = without(this.source, (each) => each === name)
     } else if (kind === "rename" && !(other in this.source)) {
@@ -139,7 +153,12 @@ class History {
     if (taken.length > 0 && !flags.prune) return expect(result).toBe("domain-taken")
     if (emptied.length > 0 && !flags.startEmpty) expect(JSON.stringify(result)).toContain("if this is a rename")
 
-    const next = without({ ...live, ...source }, (name) => flags.prune && !(name in source))
+    // A domain goes when it leaves the files of a function that the project still declares.
+    const dropped = domains.filter((each) => `${live[each]}` in source).map((each) => [each, undefined])
+    const next = without(
+      { ...live, ...Object.fromEntries(dropped), ...source },
+      (name) => flags.prune && !(name in source)
+    )
     const changesSomething = differences(live, next).length > 0
     this.saveSingleChanges(changesSomething)
     if (changesSomething) this.record(next, "deploy")
@@ -276,5 +295,34 @@ it("reaches the state that the guide describes for each command, or changes noth
     "left alone",
     "no-version",
     "revision-incomplete"
+  ])
+})
+
+it("keeps and removes a single function's settings as the guide describes, whichever source deploys it", () => {
+  const first = Number(process.env["SEED"] ?? 1)
+  const commands = Object.entries(functionCommands)
+    .flatMap(([name, weight]) => Array<"deploy">(weight).fill(name as "deploy"))
+  const outcomes = new Set<string>()
+  for (let seed = first; seed < first + Number(process.env["SEEDS"] ?? 15); seed++) {
+    const history = new FunctionHistory(seed)
+    for (let step = 0; step < 80; step++) {
+      const command = history.pick(commands)
+      try {
+        history[command]()
+        history.check()
+      } catch (cause) {
+        throw new Error(`SEED=${seed} failed at step ${step}, a ${command}`, { cause })
+      }
+    }
+    for (const outcome of history.outcomes) outcomes.add(outcome)
+  }
+  expect([...outcomes].sort()).toEqual([
+    "domain left the file",
+    "edit beat flag",
+    "flag beat file",
+    "flag stayed",
+    "function-taken",
+    "left the file",
+    "rolled back past shoal env"
   ])
 })

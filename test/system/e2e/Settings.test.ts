@@ -3,8 +3,11 @@ import { afterAll, assert, beforeAll, describe, it } from "@effect/vitest"
 import { execFileSync, spawn } from "node:child_process"
 import { once } from "node:events"
 import * as Fs from "node:fs"
+import { createServer } from "node:http"
+import type { AddressInfo } from "node:net"
 import * as Path from "node:path"
 import * as Scripts from "../../../src/contract/Scripts.ts"
+import type { Described } from "../../../src/platform/api/Schemas.ts"
 import * as Project from "../../bundler/Project.ts"
 import { bundled } from "../../tools/Command.ts"
 import { LocalCluster, shoal } from "./LocalCluster.ts"
@@ -67,10 +70,10 @@ describe("settings", () => {
     "worker.js": "setInterval(() => {}, 1e6)"
   }
 
-  it("starts from the live version with --keep, and otherwise warns before the switch", async () => {
+  it("keeps the settings of earlier flags, until --replace removes them", async () => {
     Project.write(folder("shop"), shop)
     const version = await versionOf("deploy", folder("shop"), ...flags)
-    const kept = await run("deploy", folder("shop"), "--keep", "--json")
+    const kept = await run("deploy", folder("shop"), "--json")
     assert.deepStrictEqual(
       [JSON.parse(kept.stdout).version, /warning/.test(kept.stderr)],
       [version, false],
@@ -83,9 +86,57 @@ describe("settings", () => {
     assert.deepStrictEqual(plan.options.processes, { worker: { command: "node worker.js", count: 2 } })
 
     Project.write(folder("shop"), { "index.js": `throw new Error("broken"); ${handler}` })
-    const failed = await attempt("deploy", folder("shop"))
-    assert.match(failed.stderr, /about to remove from shop: DB; LEVEL; memoryMb .*release .*--keep\n[^]*broken/)
+    assert.include((await attempt("deploy", folder("shop"), "--replace")).stderr, "broken")
     assert.strictEqual(await get("shop"), "info,postgres,")
+
+    Project.write(folder("shop"), shop)
+    assert.match((await run("deploy", folder("shop"), "--replace")).stdout, /removed: env.DB, env.LEVEL, health/)
+    assert.strictEqual(await get("shop"), ",,")
+  })
+
+  it("removes the settings and domains that leave function.json", async () => {
+    const declare = (fields: object) =>
+      Project.write(folder("tool"), { "index.js": handler, "function.json": JSON.stringify(fields) })
+    const statusOf = async (host: string) => (await cluster.node("n1").call("/", { headers: { host } })).status
+    declare({ env: { LEVEL: "file", OWN: "file" }, secrets: ["DB"], domains: ["file.test"] })
+    await run("deploy", folder("tool"), "--env", "OWN=flag", "--domain", "flag.test")
+    declare({ env: { OWN: "file" } })
+    assert.include((await run("deploy", folder("tool"))).stdout, "removed: env.DB, env.LEVEL, file.test")
+    assert.deepStrictEqual(
+      [await get("tool"), await statusOf("file.test"), await statusOf("flag.test")],
+      [",,flag", 404, 200]
+    )
+  })
+
+  it("replaces another repository's function only with --take-over", async () => {
+    for (const repository of ["one", "two"]) {
+      Project.write(folder(repository), { "hook/index.js": `export default () => new Response("${repository}")` })
+      execFileSync("git", ["init", "--quiet"], { cwd: folder(repository) })
+    }
+    await run("deploy", folder("one/hook"))
+    assert.match((await attempt("deploy", folder("two/hook"))).stderr, /hook was deployed from .*--take-over/s)
+    assert.strictEqual(await get("hook"), "one")
+    await run("deploy", folder("two/hook"), "--take-over")
+    assert.strictEqual(await get("hook"), "two")
+  })
+
+  it("keeps the flags of a project's environment, under the names that it gave them", async () => {
+    const defaults = { kv: { STOCK: "stock" }, environments: { staging: {} } }
+    const project = JSON.stringify({ name: "mall", functions: ["fns/*"], defaults })
+    Project.write(folder("mall"), { "shoal.json": project, "fns/cart/index.js": handler })
+    const deploy = (path: string, ...more: ReadonlyArray<string>) =>
+      run("deploy", folder(path), "--environment", "staging", ...more)
+    await deploy("mall")
+    await deploy("mall/fns/cart", "--kv", "MORE=more", "--env", "LEVEL=flag")
+    await deploy("mall/fns/cart")
+    assert.include((await deploy("mall")).stdout, "1 unchanged")
+
+    const { options, origins } = await cluster.node("n1").json<Described>("/system/functions/cart--staging--mall")
+    assert.deepStrictEqual([options?.environment, options?.kv, origins?.flags], [
+      "staging",
+      { MORE: "more--staging--mall", STOCK: "stock--staging--mall" },
+      ["env.LEVEL", "kv.MORE"]
+    ])
   })
 
   it("saves flags so that a plain deploy produces the same version", async () => {
@@ -100,20 +151,50 @@ describe("settings", () => {
     assert.strictEqual((await attempt("deploy", folder("saved/migrate.js"), "--save")).code, 2)
   })
 
-  it.runIf(process.platform === "linux")("asks in a terminal", async () => {
-    Project.write(folder("asked"), { "index.js": handler })
-    await run("deploy", folder("asked"), "--env", "LEVEL=info")
-    const words = [process.execPath, await bundled(), "deploy", folder("asked"), "--server", cluster.node("n1").http]
-    const answer = async (text: string) => {
-      const child = spawn("script", ["-qec", words.map(Scripts.quote).join(" "), "/dev/null"], {
-        env: { ...process.env, ...env, CI: "", TERM: "xterm" }
-      })
-      child.stdout.on("data", (data) => String(data).includes("[K/r/c]") && child.stdin.write(text))
-      const [code] = await once(child, "close")
-      return [code, await get("asked")]
+  it.runIf(process.platform === "linux")(
+    "removes a project in a terminal only after a yes, even a typed-ahead one",
+    async () => {
+      Project.write(folder("asked"), { "shoal.json": `{ "name": "asked", "functions": ["*.js"] }`, "page.js": handler })
+      await run("deploy", folder("asked"))
+      const words = [
+        process.execPath,
+        await bundled(),
+        "remove",
+        "--project=asked",
+        "--server",
+        cluster.node("n1").http
+      ]
+      const answer = async (text: string) => {
+        const child = spawn("script", ["-qec", words.map(Scripts.quote).join(" "), "/dev/null"], {
+          env: { ...process.env, ...env, CI: "1", TERM: "xterm" },
+          stdio: ["pipe", "ignore", "ignore"]
+        })
+        child.stdin.write(text)
+        const [code] = await once(child, "close")
+        return [code, (await cluster.node("n1").call("/function/page")).status]
+      }
+      assert.deepStrictEqual(await answer("n\n"), [1, 200])
+      assert.deepStrictEqual(await answer("y\n"), [0, 404])
     }
-    assert.deepStrictEqual(await answer("c\n"), [1, "info,,"])
-    assert.deepStrictEqual(await answer("\n"), [0, "info,,"])
-    assert.deepStrictEqual(await answer("r\n"), [0, ",,"])
+  )
+
+  it("restores the alerts, and lists what the backup lacks", async ({ onTestFinished }) => {
+    const receiver = createServer((_, response) => response.end())
+    await once(receiver.listen(0, "127.0.0.1"), "listening")
+    onTestFinished(() => void receiver.close())
+    const url = `http://127.0.0.1:${(receiver.address() as AddressInfo).port}/`
+    const target = await LocalCluster.start(1, { env })
+    onTestFinished(() => target.stop())
+    for (const kind of ["webhook", "heartbeat"]) {
+      const { code, stderr } = await shoal(["alerts", kind, "--server", cluster.node("n1").http], { env, input: url })
+      assert.strictEqual(code, 0, stderr)
+    }
+
+    await run("backup", folder("all.tar"))
+    const { code, stderr } = await shoal(["restore", folder("all.tar"), "--server", target.node("n1").http], { env })
+    assert.strictEqual(code, 0, stderr)
+    assert.match(stderr, /set up again.*\n +off-site backups.*\n.*staging of mall/)
+    const { heartbeat, webhook } = await target.node("n1").json<Record<string, unknown>>("/system/alerts")
+    assert.notInclude([heartbeat ?? null, webhook ?? null], null)
   })
 })
