@@ -7,11 +7,13 @@ import { join, relative } from "node:path"
 import * as SystemError from "../../os/SystemError.ts"
 import * as JsonEdit from "../../os/text/JsonEdit.ts"
 import * as TextFile from "../../os/text/TextFile.ts"
+import type { Declaration } from "../../platform/api/Schemas.ts"
 import * as Project from "../../platform/declaration/Project.ts"
 import { CommandError, UsageError } from "../Failure.ts"
 import * as DeployOptions from "../options/DeployOptions.ts"
 import type * as OptionFlags from "../options/OptionFlags.ts"
 import { Session } from "../Session.ts"
+import * as DeployBundle from "./DeployBundle.ts"
 import * as DeployReport from "./DeployReport.ts"
 import * as DeployValues from "./DeployValues.ts"
 import * as FunctionSettings from "./FunctionSettings.ts"
@@ -41,6 +43,27 @@ export const directoryOf = (path: string): Effect.Effect<string, UsageError> =>
       })
   )
 
+/** Returns the secret references of earlier flags, except those that one of the plain `variables` replaces. */
+const keptSecrets = (kept: LiveSettings.Kept | undefined, variables: object): Readonly<Record<string, string>> =>
+  Record.filter(kept?.options.secrets ?? {}, (_, name) => !(name in variables))
+
+/** Describes a deploy as if `save` had already run. Otherwise, the node would record the saved settings as those of
+ * flags, and deleting one from the file would not remove it. */
+export const anticipate = (
+  request: Parameters<typeof DeployBundle.resolveSettings>[0] & { readonly bundle: DeployBundle.Bundle },
+  flags: Flags
+): { readonly bundle: DeployBundle.Bundle; readonly declared: Declaration } => {
+  const { bundle } = request
+  const { env } = DeployBundle.resolveSettings(request)
+  const secrets = DeployValues.nonEmpty({ ...keptSecrets(bundle.kept, env), ...bundle.options.secrets })
+  // A value that `--env NAME` copies from the shell is never saved.
+  const savedEnv = { ...bundle.settings.env, ...Record.filter(env, (_, name) => !flags.env.includes(name)) }
+  return {
+    bundle: { ...bundle, options: { ...bundle.options, ...secrets && { secrets } } },
+    declared: { env: savedEnv, flags: DeployBundle.declarationFor(request).flags ?? [] }
+  }
+}
+
 /** Saves the flags, and the settings of earlier flags that the deploy `kept`. `variables` are the deploy's plain variables. */
 export const save = Effect.fnUntraced(
   function*(
@@ -54,7 +77,7 @@ export const save = Effect.fnUntraced(
     const build = LiveSettings.buildFlags(flags, own, kept)
     const usesProcfile = build.procfile === true || fields.procfile === true
     const merged = kept === undefined ? own : LiveSettings.inherit(kept, own, usesProcfile)
-    const bound = Record.filter(kept?.options.secrets ?? {}, (_, name) => !(name in variables))
+    const bound = keptSecrets(kept, variables)
     const { secrets, ...options } = yield* DeployOptions.resolve(
       { ...flags, procfile: usesProcfile },
       merged.fields,

@@ -146,9 +146,22 @@ describe("settings", () => {
     assert.include(Fs.readFileSync(folder("saved/function.json"), "utf8"), "// Ours")
 
     Project.write(folder("saved"), { "function.json": `{ "name": "renamed", "env": { "OWN": 1, "LEVEL": "info" } }` })
-    await run("deploy", folder("saved"), "--keep", "--save")
+    await run("deploy", folder("saved"), ...flags.slice(2))
+    await run("deploy", folder("saved"), "--save")
     assert.strictEqual(await versionOf("deploy", folder("saved")), version)
     assert.strictEqual((await attempt("deploy", folder("saved/migrate.js"), "--save")).code, 2)
+  })
+
+  it("removes a saved setting that leaves the file, but not a value from the shell, which is never saved", async () => {
+    Project.write(folder("moved"), { "index.js": handler })
+    const deploy = ["deploy", folder("moved"), "--server", cluster.node("n1").http]
+    const given = ["--secret", "DB", "--env", "LEVEL=info", "--env", "OWN", "--save"]
+    await shoal([...deploy, ...given], { env: { ...env, OWN: "shell" } })
+    assert.strictEqual(await get("moved"), "info,postgres,shell")
+
+    Project.write(folder("moved"), { "function.json": "{}" })
+    await run("deploy", folder("moved"))
+    assert.strictEqual(await get("moved"), ",,shell")
   })
 
   it.runIf(process.platform === "linux")(
@@ -194,7 +207,6 @@ describe("settings", () => {
     const { code, stderr } = await shoal(["restore", folder("all.tar"), "--server", target.node("n1").http], { env })
     assert.strictEqual(code, 0, stderr)
     assert.match(stderr, /set up again.*\n +off-site backups.*\n.*staging of mall/)
-    const { heartbeat, webhook } = await target.node("n1").json<Record<string, unknown>>("/system/alerts")
-    assert.notInclude([heartbeat ?? null, webhook ?? null], null)
+    assert.deepInclude(await target.node("n1").json<object>("/system/alerts"), { webhook: "json", hasHeartbeat: true })
   })
 })
