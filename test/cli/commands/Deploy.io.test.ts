@@ -50,9 +50,12 @@ const answers: Record<string, readonly [number, Readonly<Record<string, unknown>
     message: "n2 cannot find out whether crowded starts: 64 instances run already"
   }]
 }
+const notFound = { component: "catalog", reason: "not-found", callId: "c-0", retryable: false, message: "no function" }
+
 /** A fake node whose response depends on the function name. */
-const node = answering(({ body, method }) => {
-  if (method === "GET") return { status: 404, body: { reason: "not-found", message: "no such function" } }
+const node = answering(({ body, method, url }) => {
+  if (url.endsWith("/proxied")) return { status: 404, body: {} }
+  if (method === "GET") return { status: 404, body: notFound }
   const { service } = JSON.parse(body.toString())
   const [status, answer] = answers[service] ?? [200, { name: service, version: "abcdef0123456789", nodes: ["n1"] }]
   return { status, body: answer }
@@ -122,6 +125,13 @@ describe("shoal deploy", () => {
       assert.strictEqual(refused.stdout, "")
       assert.isDefined(refused.error)
       if (refused.error !== undefined) assert.deepInclude(Failure.toJson(refused.error), answers["broken"]?.[1] ?? {})
+    }))
+
+  it.effect("does not blame the code if the server is not a node", () =>
+    Effect.gen(function*() {
+      const { error, line } = yield* run([write("proxied.ts", "")])
+      assert.match(line, /does not appear to be a Shoal node.*\n.*--server URL/)
+      assert.strictEqual(error && Failure.toJson(error)["reason"], "failed")
     }))
 
   it.effect("validates the function name before contacting a node", () =>
