@@ -55,27 +55,27 @@ it.live.each<[string, Case, boolean, boolean]>([
   ["an environment, after a no", { preview: "staging", answer: "n\n" }, true, false],
   ["a pull request's preview", { preview: "pr-1" }, false, true],
   ["a project, with --yes", { flags: { yes: true } }, false, true],
-  ["a project, with --json", { flags: { json: true } }, false, true],
-  ["a project, in CI", { env: { CI: "true" } }, false, true],
+  ["a project, with --json", { flags: { json: true }, answer: "n\n" }, true, false],
+  ["a project, in CI", { env: { CI: "true" }, answer: "n\n" }, true, false],
   ["a project, without a terminal", { interactive: false }, false, true]
 ])(
   "removing %s",
   ([, given, asked, removed]) => Effect.map(remove(given).run, (result) => expect(result).toEqual({ asked, removed }))
 )
 
-it.effect("does not stop a script whose terminal nobody watches", () =>
+it.effect("gives up in a terminal that nobody watches, and removes nothing", () =>
   Effect.gen(function*() {
     const { printed, run } = remove({})
     const fiber = yield* Effect.forkChild(run)
     while (!printed.stderr.includes("[y/N]")) yield* TestClock.withLive(Effect.sleep(5))
     yield* TestClock.adjust("60 seconds")
-    expect(yield* Fiber.join(fiber)).toEqual({ asked: true, removed: true })
+    expect(yield* Fiber.join(fiber)).toEqual({ asked: true, removed: false })
   }))
 
-it.effect("waits for the answer once a key has been pressed", () =>
+it.effect("does not take an unfinished answer for a yes", () =>
   Effect.gen(function*() {
     const { printed, run, stdin } = remove({})
-    stdin.write("n")
+    stdin.write("y")
     const fiber = yield* Effect.forkChild(run)
     while (!printed.stderr.includes("[y/N]") || stdin.readableLength > 0) yield* TestClock.withLive(Effect.sleep(5))
     yield* TestClock.adjust("1 hour")

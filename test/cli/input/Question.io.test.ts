@@ -21,7 +21,7 @@ it.each([["", false], ["n\n", false], ["echo next\n", false], ["y\n", true]])(
   "takes %j, typed ahead, as %s",
   (typed, isYes) => {
     const command = ["-c", inTerminal, typed, process.execPath, "--input-type=module", "-e", program]
-    const printed = execFileSync("python3", command, { cwd: import.meta.dirname, encoding: "utf8" })
+    const printed = execFileSync("python3", command, { cwd: import.meta.dirname, encoding: "utf8", stdio: "pipe" })
     expect(JSON.parse(printed)).toBe(isYes)
   }
 )

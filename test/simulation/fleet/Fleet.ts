@@ -173,7 +173,7 @@ export class Fleet {
   /** Deploys a function that responds with `text`. */
   tryDeploy(machine: number, service: string, text: string, fields: object = {}): Response {
     const bundle = btoa(`export default () => new Response("${text}")`)
-    return this.request(machine, "/system/functions", { service, bundle, ...fields })
+    return this.request(machine, "/system/functions", { service, bundle, replace: true, ...fields })
   }
 
   /** Returns the node that ran the startup check. */

@@ -58,7 +58,7 @@ export class Workload {
 
   async deploy(machine: number, name: string, options: object = {}): Promise<void> {
     const bundle = btoa(codeOf(name, this.#hardware.runsFile))
-    const fields = { service: name, bundle, options, limits: { timeoutMs: 3_600_000 } }
+    const fields = { service: name, bundle, options, limits: { timeoutMs: 3_600_000 }, replace: true }
     await this.#client.send(machine, "POST", "/system/functions", fields)
   }
 

@@ -44,7 +44,7 @@ it("keeps a domain through redeploys, rollbacks and restores", async () => {
   await serves("shop.test", "/system/status", "two http://shop.test/system/status production")
   await run(0, "rollback", "shop")
   await serves("www.test", "/", "one")
-  await run(0, "deploy", app("shop", "three"), "--domain", "x.test/app", "--keep-prefix")
+  await run(0, "deploy", app("shop", "three", { domains: ["www.test"] }), "--domain", "x.test/app", "--keep-prefix")
   await serves("x.test", "/app/a", "http://x.test/app/a")
   await run(0, "domains", "remove", "x.test/app")
   await serves("shop.test", "/ui", "three http://shop.test/ui production")

@@ -14,7 +14,7 @@ const deploy = async (expected: number, code: string, ...flags: ReadonlyArray<st
   const scripts = { prestart: "echo migrated", start: "MODE=live node server.js" }
   Fs.writeFileSync(Path.join(directory, "package.json"), JSON.stringify({ scripts }))
   Fs.writeFileSync(Path.join(directory, "server.js"), code)
-  const { code: status, stderr, stdout } = await run("deploy", directory, "--name", "shop", ...flags)
+  const { code: status, stderr, stdout } = await run("deploy", directory, "--name", "shop", "--replace", ...flags)
   expect(status, stdout + stderr).toBe(expected)
   return stdout + stderr
 }

@@ -65,7 +65,7 @@ describe("placement", () => {
     cluster.node("n1").kill("SIGKILL")
     await waitUntil("the survivors run it", async () => (await hosts("kept")).join() === "n2,n3")
     await cluster.settled(2)
-    await deploy("kept", { limits: { idleMs: 1000 } })
+    await deploy("kept", { limits: { idleMs: 1000 }, replace: true })
     await waitUntil(
       "all versions stop",
       async () => (await entry().json<Schemas.Described>("/system/functions/kept")).load?.length === 0
