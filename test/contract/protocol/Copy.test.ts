@@ -18,7 +18,12 @@ const live: ReadonlyArray<Copy.Version> = [
   { name: "billing" }
 ]
 const find = (name: string) => live.find((each) => each.name === name)
-const resolve = (caller: string, name: string) => Copy.resolve(Copy.of(find(caller)!)!, name, find)
+const resolve = (caller: string, name: string) => {
+  const version = find(caller)
+  const copy = version && Copy.of(version)
+  if (copy === undefined) throw new Error(`${caller} is not a copy`)
+  return Copy.resolve(copy, name, find)
+}
 
 it.each([
   ["cart--pr-7--shop", "cart", "cart--pr-7--shop"],
