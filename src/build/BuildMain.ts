@@ -236,7 +236,7 @@ for (
   const [folder, entries] of [
     ["executor", Entries.executor],
     ["hooks", Entries.handlers],
-    ["bundler/router", Entries.router],
+    ["sdk/router", Entries.router],
     ["backup/offsite", Entries.backups],
     ...Entries.workerd.map((entry) => [Path.dirname(Published.outputName(entry)), [entry]] as const),
     ["node/jobs", Entries.jobs],

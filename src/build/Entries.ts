@@ -32,7 +32,7 @@ export const instanceRuntime = /[\\/](?:HandlerRuntime|SandboxedHandler|ChildPro
 export const gateway = ["src/runtime/gateway/GatewayMain.ts"]
 export const handlers = ["src/library/hooks/StarterMain.ts"]
 /** The code that a deploy compiles into a project with routes. */
-export const router = ["src/bundler/router/RouterMain.ts"]
+export const router = ["src/sdk/router/RouterMain.ts"]
 /** The program that compiles a project for workerd, and the code that it adds. */
 export const workerd = ["CompileMain", "gate/GateMain", "launcher/LauncherMain"]
   .map((name) => `src/bundler/workerd/${name}.ts`)

@@ -149,7 +149,7 @@ export interface Bundled {
   /** Whether such an app needs a package or an add-on that cannot be bundled. */
   readonly hasUnbundled?: boolean
   /** The kind of app, if it affects the defaults or the hints shown to the user. */
-  readonly style?: "framework" | "server" | "lambda" | "spa" | undefined
+  readonly style?: "framework" | "server" | "spa" | undefined
   /** Environment variables that the framework needs. */
   readonly defaultEnv?: Readonly<Record<string, string>> | undefined
   /** The Node.js versions that the project supports. Absent if the node's Node.js does not run the function. */

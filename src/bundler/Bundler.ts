@@ -37,12 +37,8 @@ const hasTasks = "it has a release command, a scheduled command or background pr
 
 const styleOf = (entry: string, bundle: WorkerBundle.WorkerBundle): Bundled["style"] => {
   const code = bundle.modules.get(entry) ?? ""
-  if (/\.listen\(|\bcreateServer\b|express\S*\(/.test(code) || !Needs.exportsHandler(entry, bundle)) return "server"
-  const isNamed = bundle.exports.includes("handler") || /\bexports\.handler\b/.test(code)
-  const isLambda = isNamed
-    ? !bundle.exports.includes("dispose")
-    : /\(\s*_?event\b/.test(code) && /\bstatusCode\b/.test(code)
-  return isLambda && !/\(\s*req\w*,\s*res/.test(code) ? "lambda" : undefined
+  const isServer = /\.listen\(|\bcreateServer\b|express\S*\(/.test(code) || !Needs.exportsHandler(entry, bundle)
+  return isServer ? "server" : undefined
 }
 
 /** Whether a file that failed to bundle is still a valid script. This can happen if it uses sloppy mode syntax. */
@@ -115,7 +111,7 @@ const packRouted = async (path: string, routing: Routing.Routing, options: Optio
     ...bundled,
     plan,
     ...bundled.runtime === "worker" && options.runtime === undefined && { reason: "its handlers are self-contained" },
-    style: plan.routes?.some(({ type }) => type.startsWith("lambda")) === true ? "lambda" : undefined,
+    style: undefined,
     inputs: [...bundled.inputs, ...inputs],
     notices: [...notices, ...bundled.notices ?? []]
   }

@@ -29,9 +29,7 @@ const typeOf = (entry: string): string | undefined => {
       ? "fetch (request, env, context)"
       : undefined
   }
-  return HandlerSignature.helpersOf(main) === "none"
-    ? "node (req, res)"
-    : "node (req, res), with some of Vercel's helpers"
+  return HandlerSignature.usesVercelHelpers(main) ? "vercel (req, res)" : "node (req, res)"
 }
 
 const entryPoint = /^(?:default|\*|handler|fetch|scheduled|[A-Z]+)$/

@@ -112,8 +112,8 @@ const adapterOf = (directory: string, source: string, type: Routing.HandlerType)
     : `Router.${adapterNames[type] ?? type}`
 
 /** A route's key is public, so it must not reveal its path. */
-const guardOf = (route: Resolved, { guard, guardRoutes, independent }: Routing.Routing): object => {
-  if (guardRoutes !== true || independent !== true) return {}
+const guardOf = (route: Resolved, { guard, independent }: Routing.Routing): object => {
+  if (independent !== true) return {}
   const key = hash("sha256", route.path === undefined ? `${route.file} ${route.export}` : Routing.triggerOf(route))
     .slice(0, 12)
   if (guard === undefined || guard.accepted.some((each) => each === route.file || each === route.path)) return { key }
@@ -153,8 +153,8 @@ const entryCode = (
   routes: ReadonlyArray<Resolved>,
   { pages, routing }: { readonly routing: Routing.Routing; readonly pages: object | undefined }
 ): string => {
-  const { define, emulation = 1, independent, jsonEnv, stage } = routing
-  const options = JSON.stringify({ isIndependent: independent === true, emulation, stage })
+  const { define, independent, jsonEnv, stage } = routing
+  const options = JSON.stringify({ isIndependent: independent === true, stage })
   const runPaths = Routing.runPaths(routes)
   const lines = routes.map((route, at) => {
     const { binaryTypes, blocked, export: name, file = "", input, label, overridesFiles, path, source, type } = route
@@ -162,20 +162,20 @@ const entryCode = (
     const code = blocked !== undefined || source === undefined
       ? ""
       : `, code: { adapter: ${adapterOf(directory, source, type)}, load: () => ${importOf(directory, source)} }`
-    const leavesPreflight = emulation >= 2 && type.startsWith("lambda") && data.methods?.includes("OPTIONS") !== true
+    const leavesPreflight = type.startsWith("lambda") && data.methods?.includes("OPTIONS") !== true
     const more = { binaryTypes, overridesFiles, ...leavesPreflight && { leavesPreflight }, ...guardOf(route, routing) }
     return `  { ...${JSON.stringify({ ...data, ...more })}${code} }`
   })
   const uses = (...types: ReadonlyArray<Routing.HandlerType>): boolean =>
     routes.some(({ type }) => types.includes(type))
   // A Worker needs no patches to Node.js.
-  const isWorker = emulation >= 3 && routes.every(({ type }) => type === "cloudflare")
+  const isWorker = routes.every(({ type }) => type === "cloudflare")
   const isServiceWorker = routes.some(hasServiceWorker)
   const location = `new URL("./${Publication.directory}/", import.meta.url)`
   return [
     `import * as Router from "./${routerName}"`,
     uses("cloudflare") &&
-    `Router.prepareCloudflare(${JSON.stringify({ emulation, jsonEnv, define, isServiceWorker })})`,
+    `Router.prepareCloudflare(${JSON.stringify({ jsonEnv, define, isServiceWorker })})`,
     !uses("cloudflare") && routes.some(isEdgeFunction) && "Router.prepareEdge()",
     uses("netlify") && "Router.prepareNetlify()",
     !isWorker && routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
@@ -192,7 +192,7 @@ export const make = async (path: string, routing: Routing.Routing, options: Opti
   const declared = routing.routes ?? [{ path: "/*", file: FileTree.relativeTo(directory, main ?? path) }]
   const routes = resolveRoutes(directory, routing, declared)
   const entry = Path.join(directory, ".shoal-routes.mjs")
-  const code = await ShippedCode.of(new URL("./router/RouterMain.ts", import.meta.url))
+  const code = await ShippedCode.of(new URL("../sdk/router/RouterMain.ts", import.meta.url))
   const modules = [...new Set(routes.flatMap(({ blocked, source }) => blocked === undefined && source || []))]
   const workers = routes.some(({ type }) => type === "cloudflare") ? [Path.join(directory, ".shoal-workers.mjs")] : []
   const generate = (pages?: object): Generated => ({

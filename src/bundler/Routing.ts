@@ -1,6 +1,6 @@
 /** The routes that a project declares in `function.json`. PURE. */
 import * as RouterLink from "../contract/protocol/RouterLink.ts"
-import * as RoutePath from "./router/RoutePath.ts"
+import * as RoutePath from "../sdk/router/RoutePath.ts"
 
 export const handlerTypes = [
   "fetch",
@@ -55,10 +55,7 @@ export interface Routing extends Rules {
   readonly export?: string | undefined
   /** Whether the other routes run when a handler fails to load. */
   readonly independent?: boolean | undefined
-  readonly guardRoutes?: boolean | undefined
   readonly guard?: Guard | undefined
-  /** Each level follows the other platforms in more cases, where that changes earlier results. The default is 1. */
-  readonly emulation?: number | undefined
   /** The variables that a Cloudflare handler gets parsed, and its global constants. */
   readonly jsonEnv?: ReadonlyArray<string> | undefined
   readonly define?: Readonly<Record<string, unknown>> | undefined

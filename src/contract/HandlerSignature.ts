@@ -52,23 +52,8 @@ export const isLambda = (source: string): boolean =>
   takesEvent(source) && lambdaResult.test(source) && !createsResponse.test(source) &&
   (!fetchUse.test(source) || lambdaUse.test(source))
 
-/** Returns whether a listener defines a helper itself if it is missing, as in `if (!res.json) res.json = own`. */
-export const definesFallback = (source: string, name: string): boolean => {
-  const member = `[\\w$]+\\.${name}\\b`
-  const tested = new RegExp(
-    `(?:!|typeof )${member}(?![.(])|${member}\\s*(?:\\|\\||\\?\\?|[=!]==?\\s*(?:undefined|null|void))`
-  )
-  return tested.test(source) && new RegExp(`${member}\\s*(?:\\|\\||\\?\\?)?=(?!=)`).test(source)
-}
-
-/** Returns which of Vercel's helpers a listener relies on. With `body`, it needs a parsed request body. With `both`, it
- * also passes the request to other code, which may read the stream. */
-export const helpersOf = (source: string): "none" | "response" | "body" | "both" => {
-  const [head = "", request = "", response = ""] = parameters.exec(source) ?? []
-  const uses = usesIn(source.slice(head.length))
-  if (!uses(response, /\s*\.(?:status|json|send|redirect)\(/)) return "none"
-  if (!/\bbody\b/.test(source) || uses(request, /\s*\.(?:on|once|pipe|read|toArray)\(/)) return "response"
-  if (!uses(request, /\s*[,)[]/)) return "body"
-  const destructured = new RegExp(`\\bbody\\b[^=;]*\\}\\s*=\\s*${request.replaceAll("$", "\\$")}\\b`)
-  return uses(request, /\s*\??\.body\b/) || destructured.test(source) ? "both" : "response"
+/** Returns whether a listener relies on the helpers that Vercel adds to its response. */
+export const usesVercelHelpers = (source: string): boolean => {
+  const [head = "", , response = ""] = parameters.exec(source) ?? []
+  return usesIn(source.slice(head.length))(response, /\s*\.(?:status|json|send|redirect)\(/)
 }

@@ -6,12 +6,12 @@ import * as MediaType from "../../contract/MediaType.ts"
 import * as Publication from "../../contract/Publication.ts"
 import * as SiteHeaders from "../../contract/SiteHeaders.ts"
 import * as SiteIndex from "../../contract/SiteIndex.ts"
+import * as RouteTable from "../../sdk/router/RouteTable.ts"
 import type { Generated, Options, Plan } from "../Bundled.ts"
 import * as Code from "../Code.ts"
 import { displayPath, fileError } from "../Diagnostic.ts"
 import * as FileTree from "../FileTree.ts"
 import * as Packages from "../Packages.ts"
-import * as RouteTable from "../router/RouteTable.ts"
 import * as Routing from "../Routing.ts"
 import type { Decision } from "./Decisions.ts"
 import * as GeneratedFiles from "./GeneratedFiles.ts"
@@ -152,7 +152,7 @@ export const make = async (project: Project): Promise<PublicDirectory> => {
   const types = Object.fromEntries(sources.keys().map((path) => [`/${path}`, MediaType.of(`/${path}`)]))
   const files = [...sources.keys()]
   return {
-    pages: { ...rules.texts, sharedHeaders, types, spa: routing.spa === true, emulation: routing.emulation },
+    pages: { ...rules.texts, sharedHeaders, types, spa: routing.spa === true },
     files: candidates !== undefined && hasFiles
       ? {
         copies: PublicTree.copiesOf(directory, sources, candidates.record(files, [...guards, ...rules.guards])),

@@ -88,15 +88,9 @@ const warnAboutDatabases = (
 }
 
 /** Warns about settings that often have unintended effects. */
-const advise = Effect.fnUntraced(function*(bundle: Subject, { limits }: Settings) {
+const advise = Effect.fnUntraced(function*(bundle: Subject) {
   const { domains, name, style } = bundle
   if (bundle.options.web === false) return
-  if (style === "lambda" && limits.concurrency === undefined) {
-    yield* warn(
-      `${name} is a Lambda handler; unlike on AWS, concurrent calls share module-level state. ` +
-        `Pass --concurrency 1, or set it under "limits", to run one call per instance. Any other value silences this warning`
-    )
-  }
   if ((style === "framework" || style === "spa") && domains.length === 0) {
     yield* (yield* Session).printError(
       `hint: ${name} is only served under /function/${name}/, where its absolute links will break. Pass --domain HOST\n`
@@ -110,8 +104,8 @@ interface Reported extends Partial<Record<"domains" | "volumes" | "warnings", Re
 }
 
 /** Prints the warnings about one function, whether it is deployed alone, with its project or as a dry run. */
-export const review = Effect.fnUntraced(function*(bundle: Subject, settings: Settings, reported: Reported = {}) {
-  yield* advise({ ...bundle, domains: reported.domains ?? bundle.domains }, settings)
+export const review = Effect.fnUntraced(function*(bundle: Subject, reported: Reported = {}) {
+  yield* advise({ ...bundle, domains: reported.domains ?? bundle.domains })
   yield* warnAboutDatabases(bundle, { ...bundle.options, ...reported })
   const mismatch = StartupReport.engineMismatch(bundle.nodeRange, reported.nodeVersion)
   if (mismatch !== undefined) yield* warn(mismatch)

@@ -70,7 +70,6 @@ export class Draft {
     public?: ReadonlyArray<string> | undefined
     spa?: boolean
     runtime?: "static"
-    emulation?: 3
     keepDomainPrefix?: boolean
     independent?: boolean
     stage?: string

@@ -1,6 +1,5 @@
 /** Lists what a project's handlers expect from their platform, by reading their code. */
 import { escape as escapeRegExp } from "effect/RegExp"
-import * as Fs from "node:fs"
 import { isBuiltin } from "node:module"
 import * as Path from "node:path"
 import type * as Code from "../../bundler/Code.ts"
@@ -132,10 +131,6 @@ const googleClient = /^(?:@google-cloud\/(?!functions-framework)|firebase-admin|
 const accountNote = "Google's client libraries no longer get the function's project and service account, so set " +
   "GOOGLE_CLOUD_PROJECT, and give them credentials from a secret"
 
-const userAgentNote =
-  "needs Node's sockets, so libraries will detect Node.js. Read variables and bindings from `env`, " +
-  "and not through an adapter such as Hono's"
-
 const computedRead = /\benv(?:\[|\.get\()\s*[\w$`]/
 const variableName = /(?<=\(\s{0,20}["'])[A-Z][A-Z\d]*_[A-Z\d_]+(?=["'])/g
 
@@ -145,24 +140,6 @@ const addLocalVariables = (draft: Draft, modules: ReadonlyArray<Code.Source>): v
     if (modules.some(({ text }) => new RegExp(`\\b${name}\\b`).test(text))) draft.variables.add(file, name, undefined)
     else draft.note("todo", `${file}: ${name}`, `not found in the code. Add any that the Worker needs to "secrets"`)
   }
-}
-
-/** Whether the project declares `pg`, or an imported package depends on it. */
-const mayUsePg = (project: string, imported: ReadonlyArray<string>): boolean => {
-  const { dependencies, devDependencies } = Packages.manifestOf(project)
-  if ("pg" in { ...dependencies, ...devDependencies }) return true
-
-  const folders = new Set<string>()
-  const visit = (name: string, from: string): boolean => {
-    const found = Packages.locate(name, from)
-    if (found !== undefined) folders.add(Fs.realpathSync(found))
-    return name === "pg" && found !== undefined
-  }
-  // The iteration includes the folders that it adds.
-  return imported.some((name) => visit(Packages.nameOf(name), project)) || folders.values().some((folder) => {
-    const { dependencies: needed, optionalDependencies, peerDependencies } = Packages.manifestOf(folder)
-    return Object.keys({ ...needed, ...optionalDependencies, ...peerDependencies }).some((name) => visit(name, folder))
-  })
 }
 
 /** Lists what the handlers need that the project's settings do not show. */
@@ -193,10 +170,6 @@ export const inspect = (draft: Draft, reach: Reach): void => {
     }
     const project = Packages.findUp(Path.dirname(file), "package.json") ?? draft.directory
     const { dependencies, devDependencies } = Packages.manifestOf(project)
-    if (isWorker && draft.fields.workerd === undefined && mayUsePg(project, packages)) {
-      draft.fields.emulation = 3
-      draft.note("changed", "pg", userAgentNote)
-    }
     for (const name of packages.filter((each) => !isBuiltin(each)).map(Packages.nameOf)) {
       const isDeclared = name in { ...dependencies, ...devDependencies }
       // Lambda provides the AWS SDK, so projects do not declare it.

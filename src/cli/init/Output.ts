@@ -23,10 +23,8 @@ const fieldsOf = (draft: Draft): Fields => {
     ? { static: directory }
     : { main: directory, spa }
   const { define, jsonEnv, kv, workerd } = draft.fields
-  const emulation = types.has("cloudflare") ? draft.fields.emulation ?? 4 : 2
   const routed = {
     type,
-    emulation,
     kv,
     jsonEnv,
     define,
@@ -34,7 +32,6 @@ const fieldsOf = (draft: Draft): Fields => {
     static: directory,
     spa,
     independent,
-    guardRoutes: independent,
     routes
   }
   const { memoryMb = 0, ...limits } = draft.limits
@@ -68,7 +65,6 @@ const cleared: Fields = {
   spa: false,
   keepDomainPrefix: false,
   independent: false,
-  guardRoutes: false,
   redirectStatus: 301,
   routes: [],
   kv: [],

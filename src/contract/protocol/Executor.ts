@@ -194,6 +194,8 @@ export interface Instance {
   readonly start: "prewarmed" | "cold"
   /** How long the instance took to start. */
   readonly initMs: number
+  /** Whether its handler expects one call at a time, as on AWS Lambda. */
+  readonly isSerial?: boolean
   readonly inflight: number
   /** True once the connection to the instance has closed, after which every call fails. This can happen before `exited`
    * resolves. */

@@ -1,7 +1,8 @@
 /** The interface between a function's router, the executor and the CLI. Deployed functions contain it, so it
  * can only grow; see `stored/BundleContract.ts`. PURE. */
 
-/** The executor calls the method with this name on a module's default export, before any call. */
+/** The executor calls the method with this name on a module's default export, before any call. It gets
+ * `About`, and may return `Traits`. */
 export const onStart: unique symbol = Symbol.for("shoal.onStart")
 
 /** The method of `process` with this name returns the function's key-value bindings, if it has any. Given
@@ -39,7 +40,12 @@ export interface About {
   readonly memoryMb: number
 }
 
-/** With `guardRoutes`, an `OPTIONS` request for this path gets the keys of the routes that have loaded. */
+export interface Traits {
+  /** Whether an instance must get one call at a time, unless the function sets its concurrency. */
+  readonly isSerial: boolean
+}
+
+/** With `independent`, an `OPTIONS` request for this path gets the keys of the routes that have loaded. */
 export const loadedPath = "/.shoal/loaded-routes"
 /** Marks that response, because a version without the setting passes the request to a handler. */
 export const loadedHeader = "x-loaded-routes"

@@ -187,7 +187,7 @@ const Route = Schema.Struct({
   type: field(HandlerType, "The handler's type.", undefined, { text: "the top-level `type`, or `fetch`" }),
   binaryTypes: field(
     Schema.Array(Text),
-    "The media types, such as `image/*`, whose bodies a `lambda-rest` handler gets in base64. With `emulation` 2, an `openfaas` handler gets them unparsed."
+    "The media types, such as `image/*`, whose bodies a `lambda-rest` handler gets in base64. An `openfaas` handler gets them unparsed."
   ),
   overridesFiles: field(
     Schema.Boolean,
@@ -230,18 +230,6 @@ const Settings = Schema.Struct({
     "Runs the other routes when a handler [fails to load](routes.md#handlers-that-fail-to-load).",
     undefined,
     false
-  ),
-  guardRoutes: field(
-    Schema.Boolean,
-    "With `independent`, stops a deploy that [breaks a route](routes.md#handlers-that-fail-to-load) of the live version.",
-    undefined,
-    false
-  ),
-  emulation: field(
-    Schema.Literals([1, 2, 3, 4]),
-    "How closely routes [follow other platforms](routes.md#emulation).",
-    undefined,
-    1
   ),
   jsonEnv: field(
     List(Text),

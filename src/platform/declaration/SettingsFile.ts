@@ -94,15 +94,19 @@ const toVariables = (values: NonNullable<JsonText.Value["fields"]>): Record<stri
     typeof value === "number" || typeof value === "boolean" ? String(value) : value
   ]))
 
+/** Fields that `shoal init` has written, and whose behavior is now the only one. */
+const obsolete = ["emulation", "guardRoutes"]
+
 const check = (source: Source, root: JsonText.Value, { known, allowsNull }: Rules): FunctionJson.Decoded => {
   if (root.fields === undefined) {
     throw errorAt(source, root.at, "expected an object: { \"name\": ... }")
   }
-  checkNames(source, root, known)
+  const fields = new Map([...root.fields].filter(([name]) => !obsolete.includes(name)))
+  checkNames(source, { ...root, fields }, known)
   const limits = root.fields.get("limits")
   if (limits !== undefined) checkNames(source, limits, Object.keys(Manifest.PartialLimits.fields))
   const decoded: Record<string, unknown> = {}
-  for (const [name, { at, fields: inner, value }] of root.fields) {
+  for (const [name, { at, fields: inner, value }] of fields) {
     if (value === null && allowsNull) {
       decoded[name] = undefined
       continue

@@ -10,22 +10,21 @@ afterAll(projects.close)
 
 const server = `import http from "node:http"\nhttp.createServer((_, response) => response.end("NAME")).listen(3000)`
 const handlers = [
-  ["fetch", 1, `export default () => new Response("NAME")`],
-  ["node", 1, server],
-  ["vercel", 2, server],
-  ["vercel", 2, `export default (_, response) => response.send("NAME")`],
-  ["lambda", 2, `export const handler = async () => ({ statusCode: 200, body: "NAME" })`],
-  ["netlify", 2, `export default () => new Response("NAME")`],
-  ["cloudflare", 1, `export default { fetch: () => new Response("NAME") }`],
-  ["cloudflare", 2, `export default { fetch: () => new Response("NAME") }`]
+  ["fetch", `export default () => new Response("NAME")`],
+  ["node", server],
+  ["vercel", server],
+  ["vercel", `export default (_, response) => response.send("NAME")`],
+  ["lambda", `export const handler = async () => ({ statusCode: 200, body: "NAME" })`],
+  ["netlify", `export default () => new Response("NAME")`],
+  ["cloudflare", `export default { fetch: () => new Response("NAME") }`]
 ] as const
 
 it("keeps functions with routes in their group, each with its own `listen`", async () => {
   const { pool, start } = await open("without")
   const neighbor = await start()
-  await Promise.all(handlers.map(async ([type, emulation, source], at) => {
+  await Promise.all(handlers.map(async ([type, source], at) => {
     const { code } = await projects.bundle(projects.write({
-      "function.json": { type, emulation, group: "g", routes: [{ path: "/", file: "handler.js" }] },
+      "function.json": { type, group: "g", routes: [{ path: "/", file: "handler.js" }] },
       "handler.js": source.replace("NAME", `member ${at}`)
     }))
     const instance = await start(Buffer.from(code).toString())

@@ -54,28 +54,6 @@ it("keeps a handler if workerd would add nothing, and shares a namespace between
   })
 })
 
-it("lets libraries detect workerd, unless pg would then lose its sockets", async () => {
-  expect((await init(worker({}))).settings.emulation).toBe(4)
-  const { printed, settings } = await init({ ...worker({}), "package.json": { dependencies: { pg: "8" } } })
-  expect([settings.emulation, printed]).toEqual([3, expect.stringContaining("needs Node's sockets")])
-})
-
-const installed = {
-  "node_modules/pg/package.json": {},
-  "node_modules/pool/package.json": { dependencies: { pg: "8" } }
-}
-
-it.each([
-  [3, { "package.json": { devDependencies: { pg: "8" } } }],
-  [3, { ...installed, "node_modules/orm/package.json": { peerDependencies: { pg: "8" } } }],
-  [3, { ...installed, "node_modules/orm/package.json": { dependencies: { pool: "1" } } }],
-  [4, { ...installed, "node_modules/orm/package.json": { dependencies: { orm: "1" } } }]
-])("chooses level %i if pg is no direct dependency: %j", async (emulation, files) => {
-  const script = `import "orm"\nexport default { fetch: () => new Response() }`
-  const { settings } = await init({ "wrangler.json": { main: "main.js" }, "main.js": script, ...files })
-  expect(settings.emulation).toBe(emulation)
-})
-
 it("lets the user choose either runtime, without losing an access check", async () => {
   expect((await force(pages, "handler")).draft.blockers).toEqual([expect.stringContaining("_middleware.js")])
   expect((await force(worker({}), "workerd")).draft.fields.workerd).toEqual({})

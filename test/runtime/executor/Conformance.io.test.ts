@@ -143,10 +143,10 @@ describe.each(pools)("A handler from another platform, %s isolation", (_, pool) 
     assert.strictEqual((await post("{")).status, 400)
   })
 
-  it("gives a detected Vercel handler the first value of each cookie, even a quoted or empty one", async () => {
+  it("gives a detected Vercel handler the first value of each cookie", async () => {
     const instance = await pool.start(folder.write(`export default (req, res) => res.json(req.cookies)`))
     const { body } = await Calls.call(instance, "/", { headers: [["cookie", `a="1";b=2; b=3; c`]] })
-    assert.deepStrictEqual(JSON.parse(body), { a: `"1"`, b: "2", c: "" })
+    assert.deepStrictEqual(JSON.parse(body), { a: "1", b: "2" })
   })
 
   it("merges Lambda's headers and multiValueHeaders", async () => {

@@ -1,11 +1,11 @@
 import { beforeEach, describe, expect, it, onTestFinished, vi } from "@effect/vitest"
 import * as Effect from "effect/Effect"
-import * as WorkerKv from "../../../src/bundler/router/WorkerKv.ts"
 import * as RouterLink from "../../../src/contract/protocol/RouterLink.ts"
 import * as Binding from "../../../src/sdk/kv/Binding.ts"
 import type { Run } from "../../../src/sdk/kv/Client.ts"
 import type * as Kv from "../../../src/sdk/kv/Kv.ts"
 import * as KvStore from "../../../src/sdk/kv/KvStore.ts"
+import * as WorkerKv from "../../../src/sdk/router/WorkerKv.ts"
 import * as TestBinding from "./TestBinding.ts"
 
 let writes: Array<string>

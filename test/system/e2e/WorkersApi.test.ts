@@ -1,8 +1,9 @@
 /** Runs one table of programs on workerd, and as handlers on a real node and in a bundled test. */
-import { afterAll, beforeAll, expect, it } from "@effect/vitest"
+import { afterAll, beforeAll, expect, it, onTestFinished } from "@effect/vitest"
 import { spawn } from "node:child_process"
 import { once } from "node:events"
 import * as Fs from "node:fs"
+import * as Net from "node:net"
 import * as Path from "node:path"
 import { text } from "node:stream/consumers"
 import { build } from "rolldown"
@@ -90,13 +91,6 @@ const runOnNode = async (directory: string, names?: ReadonlyArray<string>): Prom
   )
 }
 
-/** Below level 4, a stream keeps the length that the code states. */
-const withStatedLengths = (): Table.Results => ({
-  ...expected,
-  "fetch: stream with its length": expected["fetch: blob's stream with its length"],
-  "fetch: stream with a wrong length": rejected
-})
-
 it("gets a response from workerd for every program, and lists only real differences", () => {
   expect(Object.keys(onWorkerd).length).toBeGreaterThan(200)
   expect(Object.entries(onWorkerd).filter(([, result]) => Object(result).status === undefined)).toEqual([])
@@ -105,7 +99,7 @@ it("gets a response from workerd for every program, and lists only real differen
 })
 
 it("runs a Worker as workerd does", async () => {
-  expect(await runOnNode(writeWorker("worker", { emulation: 4 }))).toEqual(expected)
+  expect(await runOnNode(writeWorker("worker", {}))).toEqual(expected)
 })
 
 it("runs a Worker in a group, whose other members keep Node's globals", async () => {
@@ -117,14 +111,14 @@ it("runs a Worker in a group, whose other members keep Node's globals", async ()
     }
   }`
   await site.run("deploy", site.write("neighbor", { "function.json": `{ "group": "g" }`, "index.js": plain }))
-  expect(await runOnNode(writeWorker("grouped", { emulation: 4, group: "g" }))).toEqual(expected)
+  expect(await runOnNode(writeWorker("grouped", { group: "g" }))).toEqual(expected)
 
   const node = site.cluster.node("n1")
   expect(await node.json("/function/neighbor")).toEqual(["Node.js", await node.json("/function/grouped?pid")])
 })
 
 it("runs a Worker in a bundled test", async () => {
-  await using functions = await TestFunctions.start(writeWorker("tested", { emulation: 4 }), {
+  await using functions = await TestFunctions.start(writeWorker("tested", {}), {
     bundle: true,
     silent: true,
     // A mock gets the whole body, so only its headers show whether it was sent with a length.
@@ -136,32 +130,40 @@ it("runs a Worker in a bundled test", async () => {
   expect(navigator.userAgent).toMatch(/^Node/)
 })
 
-it("gives an earlier emulation the same requests, but Node's user agent", async () => {
-  const names = Object.keys(expected).filter((name) => /^(?:fetch|Request|Response|streams):/.test(name))
-  const results = await runOnNode(writeWorker("earlier", { emulation: 1 }), [...names, "Hono: runtime"])
-  expect(results).toEqual({ ...pick(withStatedLengths(), names), "Hono: runtime": reported({ result: "node" }) })
+it("hides the machine's variables from a Worker in a process, whatever level its file names", async () => {
+  const settings = { type: "cloudflare", emulation: 2, runtime: "process", env: { NAME: "ada" } }
+  const directory = site.write("process", {
+    "function.json": JSON.stringify({ ...settings, routes: [{ path: "/*", file: "index.js" }] }),
+    "index.js": `import { env } from "cloudflare:workers"
+    addEventListener("fetch", (event) => event.respondWith(Response.json([env.NAME, NAME, typeof env.PATH, typeof PATH])))`
+  })
+  await site.run("deploy", directory)
+  expect(await site.cluster.node("n1").json("/function/process")).toEqual(["ada", "ada", "undefined", "undefined"])
 })
 
-it.each([[3, "string"], [4, "undefined"]])(
-  "at level %d, a Worker's PATH in a process is %s",
-  async (emulation, type) => {
-    const settings = { type: "cloudflare", emulation, runtime: "process", env: { NAME: "ada" } }
-    const directory = site.write(`process-${emulation}`, {
-      "function.json": JSON.stringify({ ...settings, routes: [{ path: "/*", file: "index.js" }] }),
-      "index.js": `import { env } from "cloudflare:workers"
-      addEventListener("fetch", (event) =>
-        event.respondWith(Response.json([env.NAME, NAME, typeof env.PATH, typeof PATH])))`
-    })
-    await site.run("deploy", directory)
-    expect(await site.cluster.node("n1").json(`/function/process-${emulation}`)).toEqual(["ada", "ada", type, type])
-  }
-)
+it("lets pg connect from a Worker, while other libraries detect Cloudflare", async () => {
+  const server = Net.createServer((socket) => socket.destroy())
+  await once(server.listen(0, "127.0.0.1"), "listening")
+  onTestFinished(() => void server.close())
+  const directory = site.write("postgres", {
+    "function.json": JSON.stringify({ type: "cloudflare", routes: [{ path: "/*", file: "index.js" }] }),
+    "index.js": `import pg from "pg"
+    export default { async fetch() {
+      await new pg.Client({ host: "127.0.0.1", port: ${Object(server.address()).port} }).connect().catch(() => {})
+      return Response.json(navigator.userAgent)
+    } }`
+  })
+  Fs.symlinkSync(Path.join(import.meta.dirname, "../../../node_modules"), Path.join(directory, "node_modules"))
+  await site.run("deploy", directory)
+  const [agent] = await Promise.all([site.cluster.node("n1").json("/function/postgres"), once(server, "connection")])
+  expect(agent).toBe("Cloudflare-Workers")
+})
 
 it("runs Vercel's edge functions with the same requests, responses and streams", async () => {
   const settings = JSON.stringify({ type: "vercel", routes: [{ path: "/*", file: "index.js" }] })
   const results = await runOnNode(site.write("edge", { "function.json": settings, "index.js": code.edge }))
   expect(Object.keys(results).length).toBeGreaterThan(100)
-  expect(results).toEqual(pick(withStatedLengths(), Object.keys(results)))
+  expect(results).toEqual(pick(expected, Object.keys(results)))
 })
 
 it("rejects the same requests of a plain handler on a node and in a bundled test", async () => {

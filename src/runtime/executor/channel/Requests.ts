@@ -16,17 +16,33 @@ export type Query =
 export const yes = "yes"
 export const no = "no"
 
-/** Loads a function. The stream ends once that function can take calls. */
+/** Loads a function. The stream ends once that function can take calls, with `Loaded` as its trailer. */
 export interface Load {
   readonly _tag: "Load"
   readonly start: Control.StartHead
+}
+
+export interface Loaded {
+  /** See `Executor.Instance`. */
+  readonly isSerial: boolean
+  /** For a member of a group, the size of its source. */
+  readonly sizeMb?: number
+}
+
+export const encodeLoaded = ({ isSerial, sizeMb = 0 }: Loaded): Uint8Array =>
+  Buffer.from(`${sizeMb} ${isSerial ? yes : no}`)
+
+/** The function controls the trailer, so any bytes give a result. */
+export const decodeLoaded = (trailer: Uint8Array = new Uint8Array()): Required<Loaded> => {
+  const [size, serial] = Buffer.from(trailer).toString().split(" ")
+  return { sizeMb: Number(size) || 0, isSerial: serial === yes }
 }
 
 export type ToInstance = Query | Load
 
 export type ToGroup =
   | Query
-  /** The response gets its head when the member begins to load, and ends with the size of its source. */
+  /** The response gets its head when the member begins to load. */
   | Load & { readonly member: number }
   /** If `isWeighed` is set, the process then returns its free memory to the system, and sends a `Sizes` report. */
   | { readonly _tag: "Unload"; readonly member: number; readonly graceMs: number; readonly isWeighed: boolean }

@@ -79,11 +79,7 @@ export const start = async ({ path, ...boot }: Control.SandboxData, settings: Gr
   startWatchdog({ ...settings, activity: probe.activity.buffer, fence: fence.buffer, probe: Probe.key }, probe)
   HandlerRuntime.install(boot, sendLine)
   // A module that loaded in a member's scope would belong to that member.
-  await Promise.all([
-    import("../adapters/Listener.ts"),
-    import("../adapters/Lambda.ts"),
-    import("../adapters/Vercel.ts")
-  ])
+  await Promise.all([import("../adapters/Listener.ts"), import("../adapters/Typed.ts")])
   await GroupedModule.install()
   await HandlerRuntime.warm()
   ListenInterceptor.install()

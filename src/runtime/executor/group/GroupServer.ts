@@ -151,7 +151,7 @@ export class GroupServer implements GroupedFunction.Group {
       // Wait one event loop turn, so that an unhandled rejection during loading is reported as a startup failure.
       await new Promise((resolve) => setImmediate(resolve))
       guard.check()
-      member.serve(handler)
+      member.serve(handler, Handler.traits().isSerial)
     } catch (error) {
       member.failStart(error)
     }

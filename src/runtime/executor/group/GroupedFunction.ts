@@ -8,6 +8,7 @@ import * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Mux from "../../mux/Mux.ts"
 import type * as Control from "../channel/Control.ts"
 import * as GroupControl from "../channel/GroupControl.ts"
+import * as Requests from "../channel/Requests.ts"
 import * as Call from "../guest/Call.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import type * as Handler from "../guest/Handler.ts"
@@ -110,9 +111,9 @@ export class GroupedFunction implements FunctionScope.Scope, Mux.StreamOwner, Un
     return FunctionScope.run(this, job)
   }
 
-  serve(handler: Handler.Handler): void {
+  serve(handler: Handler.Handler, isSerial: boolean): void {
     if (this.#state._tag !== "Loading") return
-    this.#state.stream.end(Buffer.from(String(this.sizeMb)))
+    this.#state.stream.end(Requests.encodeLoaded({ isSerial, sizeMb: this.sizeMb }))
     this.#state = { _tag: "Serving", handler }
   }
 

@@ -3,6 +3,7 @@
 import type { Context } from "../../../sdk/Handler.ts"
 import * as Mux from "../../mux/Mux.ts"
 import { Call } from "./Call.ts"
+import * as FunctionScope from "./FunctionScope.ts"
 import * as LazyRequest from "./LazyRequest.ts"
 import * as LogCapture from "./LogCapture.ts"
 import * as ResponseWriter from "./ResponseWriter.ts"
@@ -11,6 +12,9 @@ import * as ResponseWriter from "./ResponseWriter.ts"
 export type Handler = (call: Call) => Promise<void>
 
 export type Fetch = (request: Request, context: Context) => unknown
+
+/** What detection has learned about the current function. A serial one expects one call at a time, as on AWS Lambda. */
+export const traits: () => { isSerial: boolean } = FunctionScope.local(() => ({ isSerial: false }))
 
 /** Runs a call, unless it was canceled while it was queued. */
 export const start = (handler: Handler, call: Call): void => {

@@ -3,6 +3,7 @@
 import { readFileSync } from "node:fs"
 import * as HandlerSignature from "../../../contract/HandlerSignature.ts"
 import * as RouterLink from "../../../contract/protocol/RouterLink.ts"
+import type * as Typed from "../adapters/Typed.ts"
 import type * as Control from "../channel/Control.ts"
 import * as StackTraces from "../StackTraces.ts"
 import * as Bindings from "./Bindings.ts"
@@ -61,7 +62,9 @@ export const detect = async (module: unknown, about: Control.StartHead): Promise
   // Some routers are proxies that return a function for any key, so only own properties count.
   const onStart = isObject(exported) && Object.hasOwn(exported, RouterLink.onStart) &&
     Reflect.get(exported, RouterLink.onStart)
-  if (isFunction(onStart)) onStart({ name: about.name, memoryMb: about.memoryMb } satisfies RouterLink.About)
+  const traits = isFunction(onStart) &&
+    onStart({ name: about.name, memoryMb: about.memoryMb } satisfies RouterLink.About)
+  if (fieldOf(traits, "isSerial" satisfies keyof RouterLink.Traits) === true) Handler.traits().isSerial = true
   const handler = await detectLambdaBySignature(exported, about) ?? detectFetch(exported, about) ??
     detectEffectRouter(module) ?? await detectLambda(module, exported, about)
   if (handler === undefined) {
@@ -117,14 +120,16 @@ const detectServer = async (
   const Listener = await import("../adapters/Listener.ts")
   // If a server wraps the exported app, use the server, because WebSocket libraries attach to it and not to the app.
   if (server?.listeners("request").some((listener) => listener === app) === true) return Listener.find(server)
-  return await Listener.find(await withHelpers(app)) ?? Listener.find(server)
+  return isFunction(app) && HandlerSignature.usesVercelHelpers(Function.prototype.toString.call(app))
+    ? asType("vercel", app, about)
+    : await Listener.find(app) ?? Listener.find(server)
 }
 
-const withHelpers = async (app: unknown): Promise<unknown> => {
-  if (!isFunction(app)) return app
-  const helpers = HandlerSignature.helpersOf(Function.prototype.toString.call(app))
-  return helpers === "none" ? app : (await import("../adapters/Vercel.ts")).wrap(app, helpers)
-}
+const asType = async (
+  type: Typed.Type,
+  handler: Method,
+  about: Control.StartHead
+): Promise<Handler.Handler | undefined> => (await import("../adapters/Typed.ts")).make(type, handler, about)
 
 const methods = ["GET", "HEAD", "POST", "PUT", "PATCH", "DELETE", "OPTIONS"]
 
@@ -157,7 +162,7 @@ const detectLambdaBySignature = async (
   matches = HandlerSignature.isLambda
 ): Promise<Handler.Handler | undefined> =>
   isFunction(handler) && matches(Function.prototype.toString.call(handler))
-    ? (await import("../adapters/Lambda.ts")).make(handler, about)
+    ? asType("lambda", handler, about)
     : undefined
 
 const detectFetch = (exported: unknown, about: Control.StartHead): Handler.Handler | undefined => {
@@ -196,7 +201,7 @@ const detectLambda = async (
   const own = isFunction(fieldOf(exported, "listen")) ? undefined : fieldOf(exported, "handler")
   const handler = fieldOf(module, "handler") ?? own
   if (detectMiddleware(module, about) !== undefined) return undefined
-  return isFunction(handler) ? (await import("../adapters/Lambda.ts")).make(handler, about) : undefined
+  return isFunction(handler) ? asType("lambda", handler, about) : undefined
 }
 
 const describeExports = (module: unknown, exported: unknown): string => {

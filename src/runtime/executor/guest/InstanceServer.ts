@@ -116,7 +116,7 @@ export class InstanceServer implements Queries.Subject {
       if (stream.finished) return
 
       this.#handler = handler
-      stream.end()
+      stream.end(Requests.encodeLoaded(Handler.traits()))
       this.#connection.mux?.flush()
     } catch (error) {
       this.failStart(error)

@@ -11,7 +11,7 @@ import type { ExecutorWorker } from "./ExecutorWorker.ts"
 /** A worker that has not sent a load report for this long is either idle or blocked. */
 const SilentMs = 60
 
-export interface Options extends Pick<Executor.Instance, "id" | "initMs" | "start"> {
+export interface Options extends Pick<Executor.Instance, "id" | "initMs" | "isSerial" | "start"> {
   /** A worker that has loaded the function. */
   readonly worker: ExecutorWorker
   readonly spec: Executor.StartSpec
@@ -27,6 +27,7 @@ export abstract class ExecutorInstance implements Executor.Instance {
   readonly version: string
   readonly start: Executor.Instance["start"]
   readonly initMs: number
+  readonly isSerial: boolean
   readonly exited: Promise<Executor.ExitReason>
   onLoad: (() => void) | undefined
   protected readonly worker: ExecutorWorker
@@ -35,11 +36,12 @@ export abstract class ExecutorInstance implements Executor.Instance {
   protected report: LoadMeter.Report = LoadMeter.noLoad
   #reportedAt = 0
 
-  constructor({ cpu, id, initMs, spec, start, worker }: Options) {
+  constructor({ cpu, id, initMs, isSerial = false, spec, start, worker }: Options) {
     this.id = id
     this.version = spec.version
     this.start = start
     this.initMs = initMs
+    this.isSerial = isSerial
     this.exited = worker.retired
     this.worker = worker
     this.spec = spec

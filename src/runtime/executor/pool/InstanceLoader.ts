@@ -8,7 +8,7 @@ import { HandlerInstance } from "./HandlerInstance.ts"
 import { loadError, oversized, startError } from "./StartFailure.ts"
 import { UpstreamInstance } from "./UpstreamInstance.ts"
 
-export interface Options extends Omit<ExecutorInstance.Options, "initMs"> {
+export interface Options extends Omit<ExecutorInstance.Options, "initMs" | "isSerial"> {
   readonly began: number
   readonly nice: number
   /** Measures `timeoutMs`. */
@@ -27,15 +27,17 @@ export interface Loaded {
 /** Rejects with `StartError`. */
 export const load = async (options: Options): Promise<Loaded> => {
   const { began, worker } = options
-  const compiled = await requestLoad(options)
+  const { compiled, isSerial } = await requestLoad(options)
 
-  const loaded = { ...options, initMs: worker.clock.now() - began }
+  const loaded = { ...options, isSerial, initMs: worker.clock.now() - began }
   const { upstream } = worker
   const instance = upstream === undefined ? new HandlerInstance(loaded) : new UpstreamInstance(loaded, upstream)
   return { instance, compiled }
 }
 
-const requestLoad = ({ clock, compiled, cpu, nice, spec, timeoutMs, worker }: Options): Promise<Loaded["compiled"]> => {
+type Response = Pick<Loaded, "compiled"> & Requests.Loaded
+
+const requestLoad = ({ clock, compiled, cpu, nice, spec, timeoutMs, worker }: Options): Promise<Response> => {
   const { bundlePath, env, limits: { memoryMb }, name, version } = spec
   const isCached = compiled !== undefined
   const start: Control.StartHead = { name, version, bundlePath, env, memoryMb, nice, isCached }
@@ -48,7 +50,7 @@ const requestLoad = ({ clock, compiled, cpu, nice, spec, timeoutMs, worker }: Op
   }
   cpu.note(worker)
 
-  const { promise, reject, resolve } = Promise.withResolvers<Loaded["compiled"]>()
+  const { promise, reject, resolve } = Promise.withResolvers<Response>()
   const cancelTimer = clock.setTimer(
     timeoutMs,
     () => reject(startError("init-timeout", `${name} did not load within ${timeoutMs} ms`))
@@ -68,10 +70,11 @@ const requestLoad = ({ clock, compiled, cpu, nice, spec, timeoutMs, worker }: Op
   }
 
   // A server never reads the request. The supervisor reports its open port instead.
-  const onReady = (): void => {
+  const onReady = (trailer?: Uint8Array): void => {
     cancelTimer()
     worker.host.serve(worker.id)
-    resolve(chunks.length > 0 && room >= 0 ? Buffer.concat(chunks.splice(0)) : undefined)
+    const entry = chunks.length > 0 && room >= 0 ? Buffer.concat(chunks.splice(0)) : undefined
+    resolve({ ...Requests.decodeLoaded(trailer), compiled: entry })
   }
   stream.onEnd = onReady
   worker.onListening = onReady

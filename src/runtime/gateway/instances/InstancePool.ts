@@ -95,6 +95,8 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   #busy = 0
   /** How many calls an instance may have in flight now. */
   #concurrency: number
+  /** Whether an instance gets one call at a time. The first one tells. */
+  #isSerial = false
 
   constructor(manifest: Link.Version, owner: Owner<Call>, peers: Peers) {
     super(manifest, owner)
@@ -170,10 +172,25 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return this.allowsLingering && this.slots.length === 1 && this.stage === "current" && !this.isStopped
   }
 
+  /** The number of calls per instance that planning counts on. */
+  get #baseConcurrency(): number {
+    return this.#isSerial ? 1 : this.manifest.limits.concurrency
+  }
+
+  /** How many instances the queued calls may start. */
+  get #callLimit(): number {
+    const { limit, manifest, scaleLimit: cores, slots } = this
+    if (!this.#isSerial || this.isPinned || Versions.limit(manifest.limits, "instances") !== "auto") return limit
+
+    // Starts are costly, so their number at most doubles with each round.
+    const allowed = ScalingPolicy.serialLimit(limit, { cores, usedCores: this.#busy * slots.length })
+    return Math.min(allowed, Math.max(2 * limit, 2 * slots.length))
+  }
+
   /** How long a call may wait for an instance. At a concurrency of 1, a queue is normal and does not imply overload. */
   get #maxQueueMs(): number {
-    const { concurrency, timeoutMs } = this.manifest.limits
-    return Math.max(ScalingPolicy.queueTargetMs(this.#costMs), concurrency === 1 ? timeoutMs / 2 : 0)
+    const { timeoutMs } = this.manifest.limits
+    return Math.max(ScalingPolicy.queueTargetMs(this.#costMs), this.#baseConcurrency === 1 ? timeoutMs / 2 : 0)
   }
 
   get maxQueue(): number {
@@ -242,7 +259,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     if (this.queue.size === 0 && this.place() !== undefined) return "ready"
     if (this.policy.isOverloaded && ScalingPolicy.sheds(this.policy, this.load)) return "overloaded"
     if (this.queue.size < this.#countPendingCapacity()) return "starting"
-    if (this.slots.length + this.starting >= this.limit) return this.#localAtLimit()
+    if (this.slots.length + this.starting >= this.#callLimit) return this.#localAtLimit()
 
     // The call needs another instance, which a backoff may forbid.
     const now = this.#owner.now()
@@ -256,7 +273,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
 
   /** The capacity when every instance is busy, and the limit allows no other. */
   #localAtLimit(): DispatchState.Local {
-    const { concurrency } = this.manifest.limits
+    const concurrency = this.#baseConcurrency
     const blockedPlaces = this.slots.reduce((sum, slot) => slot.isStuck ? sum + concurrency - slot.inflight : sum, 0)
     if (this.queue.size < blockedPlaces) return "stuck"
 
@@ -403,12 +420,14 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     const prefersCopies = this.slots.some(({ hasEventLoop }) => !hasEventLoop) &&
       (this.#owner.executor.memory?.fits(this.manifest) !== false ||
         this.#owner.eviction.offers("reclaimable", this.manifest))
-    this.#concurrency = prefersCopies ? limits.concurrency : ScalingPolicy.concurrencyLimit(limits, this.#busy)
+    this.#concurrency = prefersCopies || this.#isSerial
+      ? this.#baseConcurrency
+      : ScalingPolicy.concurrencyLimit(limits, this.#busy)
   }
 
   /** Counts the calls that could soon run on instances that are starting or briefly busy. */
   #countPendingCapacity(): number {
-    const { concurrency } = this.manifest.limits
+    const concurrency = this.#baseConcurrency
     let places = this.starting * (this.slots.length === 0 ? this.#concurrency : concurrency)
     for (const slot of this.slots) {
       if (slot.isStuck || slot.use === "surplus") continue
@@ -420,7 +439,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   /** Whether the queue needs another instance and the limit allows one. */
   #needsInstance(): boolean {
     const places = this.slots.length + this.starting
-    return this.queue.size > 0 && places < this.limit &&
+    return this.queue.size > 0 && places < this.#callLimit &&
       this.queue.size > this.#countPendingCapacity()
   }
 
@@ -452,8 +471,14 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     if (this.parked !== undefined) this.#sweepParked(this.parked, now, late)
 
     if (this.queue.size > 0) this.#drainQueue()
+    this.#startForQueue(now)
+  }
+
+  /** Starts an instance if the queue needs one, or one for each call if they are serial. */
+  #startForQueue(now: number): void {
     const isBackingOff = this.failedUntil > now || this.fullUntil > now
-    if (this.#needsInstance() && !isBackingOff) void this.start({ reason: "call" })
+    const count = isBackingOff ? 0 : this.#isSerial ? this.queue.size : 1
+    for (let i = 0; i < count && this.#needsInstance(); i++) void this.start({ reason: "call" })
   }
 
   #sweepParked(slot: Slot, now: number, late: boolean): void {
@@ -511,6 +536,9 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   protected onReady(instance: Executor.Instance): void {
     this.wake()
     this.#readyAt = this.#owner.now()
+    const { limits } = this.manifest
+    this.#isSerial = instance.isSerial === true &&
+      (ScalingPolicy.hasDefaultConcurrency(limits) || limits.concurrency === 1)
     this.#updateConcurrency()
     instance.onLoad = () => this.#drainQueue()
 
@@ -525,6 +553,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     }
 
     this.#drainQueue()
+    if (this.#isSerial) this.#startForQueue(this.#readyAt)
   }
 
   /** Starts a replacement if the last instance exited while calls were queued. */

@@ -96,6 +96,9 @@ export const make = (now: number): ScalingPolicy => ({
   isOverloaded: false
 })
 
+/** The most that `instances` can be set to. */
+const maxSerialInstances = 256
+
 const clamp = (value: number, min: number, max: number): number => Math.max(min, Math.min(max, value))
 
 /** The longest that a call should wait under sustained load. */
@@ -108,6 +111,11 @@ export const hasDefaultConcurrency = (limits: Limits): boolean => Versions.limit
  * use more memory, so its default limit is raised. `busy` is the instances' recent event loop utilization. */
 export const concurrencyLimit = (limits: Limits, busy: number): number =>
   hasDefaultConcurrency(limits) && busy < highUtilization ? waitingConcurrency : limits.concurrency
+
+/** Returns the limit on instances that take one call each. Slow calls overlap only on separate instances, so memory
+ * decides while those leave most cores idle. `usedCores` is the sum of their utilization. */
+export const serialLimit = (limit: number, { cores, usedCores }: Record<"cores" | "usedCores", number>): number =>
+  usedCores < cores / 2 ? maxSerialInstances : limit
 
 /** Returns how many calls may be waiting inside an instance. A small backlog keeps the instance busy, and leaves the
  * remaining calls free to run elsewhere. */

@@ -87,6 +87,7 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
   /** Resolves once its code has stopped running. */
   readonly unloaded: Promise<void>
   initMs = 0
+  isSerial = false
   /** The estimated size of its code, and of everything else that it retains. */
   codeMb = GroupPolicy.unknownMemberMb
   dataMb = 0
@@ -187,7 +188,8 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
 
     const { promise, reject, resolve } = Promise.withResolvers<Refusal | undefined>()
     stream.onEnd = (trailer) => {
-      const reportedMb = Number(Buffer.from(trailer).toString())
+      const { isSerial, sizeMb: reportedMb } = Requests.decodeLoaded(trailer)
+      this.isSerial = isSerial
       this.initMs = this.#clock.now() - began
       this.codeMb = Math.min(memoryMb, reportedMb || this.codeMb)
       resolve(undefined)

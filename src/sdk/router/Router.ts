@@ -14,7 +14,7 @@ export interface Route extends Adapter.Route {
   readonly overridesFiles?: boolean
   /** Whether API Gateway would answer its preflight requests. */
   readonly leavesPreflight?: boolean
-  /** Identifies the route across versions. Set only with `guardRoutes`. */
+  /** Identifies the route across versions. Set only for independent routes. */
   readonly key?: string
   /** Why an independent route must load, as a clause that can follow "and". */
   readonly requirement?: string
@@ -41,20 +41,17 @@ const describeExports = (module: unknown): string => {
 
 const failed: Adapter.Handler = async () => text(500, "This route's handler failed to load. See the function's logs.")
 
-const loadHandler = async (
-  route: Route,
-  source: Pick<Adapter.Source, "emulation" | "server">
-): Promise<Adapter.Handler> => {
+const loadHandler = async (route: Route, server: Adapter.Source["server"]): Promise<Adapter.Handler> => {
   if (route.code === undefined) return blocked
   const module = await route.code.load()
-  const handler = await route.code.adapter({ ...source, route, module })
+  const handler = await route.code.adapter({ server, route, module })
   if (handler !== undefined) return handler
 
   // The export may be a promise, or an Effect function, which starts when it is awaited.
   const name = route.export ?? "default"
   const started = await Adapter.exportOf(module, name)
   const late = Adapter.methodOf(started, "fetch") &&
-    await route.code.adapter({ ...source, route, module: { [name]: started } })
+    await route.code.adapter({ server, route, module: { [name]: started } })
   if (late !== undefined) return late
 
   const wanted = route.export === undefined ? "no such handler" : `no such handler named "${route.export}"`
@@ -65,17 +62,14 @@ const loadHandler = async (
 }
 
 /** Loads the modules one at a time, so that each server belongs to the module that started it. */
-const load = async (
-  routes: ReadonlyArray<Route>,
-  { emulation = 1, isIndependent }: Options
-): Promise<ReadonlyArray<Loaded>> => {
+const load = async (routes: ReadonlyArray<Route>, { isIndependent }: Options): Promise<ReadonlyArray<Loaded>> => {
   const servers = new Map<string, Adapter.Source["server"]>()
   const loaded: Array<Loaded> = []
   const failures: Array<{ readonly route: Route; readonly error: unknown }> = []
   for (const route of routes) {
     const server = servers.get(route.file) ?? Servers.watch()
     if (route.code !== undefined) servers.set(route.file, server)
-    const handler = await loadHandler(route, { emulation, server }).catch((error: unknown) => {
+    const handler = await loadHandler(route, server).catch((error: unknown) => {
       failures.push({ route, error })
       if (isIndependent) return failed
       // The error itself keeps its source location.
@@ -105,7 +99,6 @@ export interface Options {
   readonly pages?: Pages.Pages | undefined
   /** Whether the other routes run when a handler fails to load. */
   readonly isIndependent: boolean
-  readonly emulation?: number
   readonly stage?: string
 }
 
@@ -175,5 +168,9 @@ export const make = async (routes: ReadonlyArray<Route>, options: Options) => {
     }
     return await (pages?.({ request, url, base, find }) ?? find(url.pathname)?.run()) ?? text(404, "Not Found")
   }
-  return { fetch, [RouterLink.onStart]: (given: RouterLink.About): void => void (about = given) }
+  const onStart = (given: RouterLink.About): RouterLink.Traits => {
+    about = given
+    return { isSerial: loaded.some(({ handler }) => handler.isSerial === true) }
+  }
+  return { fetch, [RouterLink.onStart]: onStart }
 }

@@ -1,8 +1,8 @@
 /** Applies a project's redirects, headers and static files around its routes.
  *
  * The order is: forced rules, routes that override files, files by their exact path, routes without a wildcard, files
- * by a shorter path, other routes, other rules, and the single-page fallback or the 404 page. With emulation 2,
- * a forced rule applies early only if no other rule before it matches. */
+ * by a shorter path, other routes, other rules, and the single-page fallback or the 404 page.
+ * A forced rule applies early only if no other rule before it matches. */
 import * as SiteHeaders from "../../contract/SiteHeaders.ts"
 import * as SiteIndex from "../../contract/SiteIndex.ts"
 import * as SitePattern from "../../contract/SitePattern.ts"
@@ -14,7 +14,6 @@ export interface Options extends PublicFiles.PublicFiles, SiteIndex.SettingsFile
   /** Rules for every response, in the format of `_headers`. Those in `headers` are only for files. */
   readonly sharedHeaders: string
   readonly spa: boolean
-  readonly emulation?: number
 }
 
 interface Found {
@@ -73,7 +72,6 @@ const hasNeedlessEscape = (pathname: string): boolean =>
 export const make = (options: Options): Pages => {
   const files = new Set(Object.keys(options.types))
   const settings = SiteIndex.parseSettings(options)
-  const isFaithful = (options.emulation ?? 1) >= 2
   const shared = SiteHeaders.parse(options.sharedHeaders).headers
   const site = { files, settings: SiteIndex.parseSettings({ redirects: "", headers: "" }) }
   return async ({ base, find, isForwarded = false, request, url }) => {
@@ -84,10 +82,8 @@ export const make = (options: Options): Pages => {
       const response = await PublicFiles.send(options, request, file, status)
       return withHeaders(withHeaders(response, settings.headers, path, true), shared, path, true)
     }
-    const finish = async (response: unknown): Promise<unknown> => {
-      const headed = withHeaders(await response, shared, path, false)
-      return isFaithful ? chooseOrigin(headed, request) : headed
-    }
+    const finish = async (response: unknown): Promise<unknown> =>
+      chooseOrigin(withHeaders(await response, shared, path, false), request)
     const redirect = (target: string, status: number): Promise<unknown> => {
       const location = SiteRedirects.withQuery(target.startsWith("/") ? base + target : target, url.search)
       return finish(new Response(null, { status, headers: { location } }))
@@ -97,10 +93,9 @@ export const make = (options: Options): Pages => {
       file && SiteIndex.urlsOf(file).map(SiteIndex.encodePath).find((each) => find(each)?.overridesFiles === true)
     const applyRules = (isForced: boolean): Promise<unknown> | undefined => {
       // Netlify applies no rule to its own paths.
-      if (isFaithful && path.startsWith("/.netlify/")) return undefined
+      if (path.startsWith("/.netlify/")) return undefined
       for (const [rule, captures] of settings.redirects.match(path)) {
-        if (isForced && !rule.isForced && isFaithful) return undefined
-        if (isForced && !rule.isForced) continue
+        if (isForced && !rule.isForced) return undefined
         const target = SiteRedirects.targetOf(rule, captures, url.pathname)
         if (SiteRedirects.isRedirect(rule.status)) {
           if (target === url.pathname) continue

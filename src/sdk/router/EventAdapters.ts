@@ -5,22 +5,23 @@ import * as Adapter from "./Adapter.ts"
 
 type MakeEvent = (call: Adapter.Call, request: LambdaPayload.Request, body: Buffer) => unknown
 
-/** Settles with the handler's promise or callback, whichever comes first. As on AWS, other return values do not count,
- * unless they are clearly a response. */
-const invoke = (
-  handler: Adapter.Method,
-  event: unknown,
-  { about, context, env }: Adapter.Call,
-  { isOwn, name }: { readonly name: string; readonly isOwn: boolean }
-): Promise<unknown> =>
+/** A handler that answers through a callback often returns something incidental, such as a timer or a request. */
+const isResult = (handler: Adapter.Method, returned: unknown): boolean => {
+  if (Adapter.methodOf(returned, "then") ?? Adapter.fieldOf(returned, "statusCode")) return true
+  if (typeof returned === "string" || Array.isArray(returned)) return true
+  if (Adapter.fieldOf(Adapter.fieldOf(returned, "constructor"), "name") === "Object") return true
+  // Middleware passes on all of its arguments, so its length says nothing about the handler inside it.
+  return handler.length < 2 && !/^[^()]*\([^()]*\.\.\.|\barguments\b/.test(Function.prototype.toString.call(handler))
+}
+
+/** Settles with the handler's result or callback, whichever comes first. */
+const invoke = (handler: Adapter.Method, event: unknown, { about, context, env }: Adapter.Call): Promise<unknown> =>
   new Promise((resolve, reject) => {
     const answer: LambdaPayload.Callback = (error, result) =>
       error === undefined || error === null ? resolve(result) : reject(error)
-    const fields = { name, memoryMb: 128, ...about, ...isOwn && { name }, version: "$LATEST" }
+    const fields = { name: "function", memoryMb: 128, ...about, version: "$LATEST" }
     const returned = handler(event, KvNames.withEnv(LambdaPayload.contextOf(context, fields, answer), env), answer)
-    if (Adapter.methodOf(returned, "then") ?? Adapter.fieldOf(returned, "statusCode")) {
-      Promise.resolve(returned).then(resolve, reject)
-    }
+    if (isResult(handler, returned)) Promise.resolve(returned).then(resolve, reject)
   })
 
 const scheduledEvent = ({ context, run }: Adapter.Call): object => ({
@@ -36,24 +37,19 @@ const scheduledEvent = ({ context, run }: Adapter.Call): object => ({
 })
 
 const adapt = (
-  { emulation, module, route }: Adapter.Source,
+  { module, route }: Adapter.Source,
   makeEvent: MakeEvent,
   { defaultType, takesRuns }: { readonly defaultType?: string; readonly takesRuns: boolean }
 ): Adapter.Handler | undefined => {
   const handler = Adapter.exportOf(module, route.export ?? "handler")
   if (!Adapter.isFunction(handler)) return undefined
-  // With emulation 1, a handler among several is named after its file, and not after the function.
-  const name = {
-    name: route.file.replace(/\.\w+$/, "").replace(/\W+/g, "-"),
-    isOwn: emulation < 2 && route.path !== "/*"
-  }
-  return async (call) => {
+  const run: Adapter.Handler = async (call) => {
     const { context: { callId, client }, request: { headers, method }, url } = call
     const request = { callId, client, method, headers, origin: url.origin, url: url.pathname + url.search }
     const event = route.path === undefined && takesRuns
       ? structuredClone(route.input) ?? scheduledEvent(call)
       : makeEvent(call, request, await Adapter.bodyOf(call.request))
-    const result = await invoke(handler, event, call, name)
+    const result = await invoke(handler, event, call)
     if (route.path === undefined) return new Response(null, { status: 204 })
     const response = LambdaPayload.responseOf(result)
     if (typeof response === "string") throw new Error(response)
@@ -62,6 +58,7 @@ const adapt = (
     }
     return response
   }
+  return Object.assign(run, { isSerial: true })
 }
 
 const binaryType = /^(?:image|audio|video|font|multipart)\/|^application\/(?:octet-stream|pdf|zip|gzip)$/
@@ -87,7 +84,7 @@ export const lambda: Adapter.Adapter = (source) => {
     source,
     (call, request, body) => ({
       ...LambdaPayload.eventOf(request, body, isDefault ? undefined : routeOf(source.route, call, call.params)),
-      ...encodedBody(call, body, source.emulation >= 2)
+      ...encodedBody(call, body, true)
     }),
     { defaultType: "text/plain; charset=utf-8", takesRuns: true }
   )
@@ -187,7 +184,7 @@ const invokeFaas = (handler: Adapter.Method, env: object, event: object): Promis
   return Promise.race([promise, run().then(() => promise)]).then((respond) => respond())
 }
 
-export const openFaas: Adapter.Adapter = ({ emulation, module, route }) => {
+export const openFaas: Adapter.Adapter = ({ module, route }) => {
   const handler = Adapter.exportOf(module, route.export ?? "default")
   if (!Adapter.isFunction(handler)) return undefined
   return async (call) => {
@@ -200,7 +197,7 @@ export const openFaas: Adapter.Adapter = ({ emulation, module, route }) => {
       body = parseBody(
         Adapter.mediaTypeOf(headers),
         hasBody ? bytes : undefined,
-        emulation >= 2 && isListed(route, call)
+        isListed(route, call)
       )
     } catch {
       return new Response("Invalid JSON\n", { status: 400 })

@@ -20,9 +20,6 @@ const connectionHeaders = ["expect", "keep-alive", "transfer-encoding", "upgrade
  * Null leaves the length to Node.js. */
 const lengths = new WeakMap<object, string | null>()
 
-/** Whether a stream keeps the length that the code states for it, as in Node.js. workerd sends it in chunks. */
-let keepsStatedLength = true
-
 const optionNames = [
   ...Object.keys(browserOptions),
   ..."body cache duplex headers integrity method redirect signal status".split(" ")
@@ -48,11 +45,6 @@ const withoutCredentials = (input: unknown): unknown => {
   return url !== null && url.username + url.password !== "" ? Object.assign(url, { username: "", password: "" }) : input
 }
 
-/** Whether these are the incoming request's headers, to which a node has added its own. Reading an iterator would use it up. */
-const isForwarded = (headers: unknown): boolean =>
-  Adapter.isObject(headers) && !("next" in headers && Symbol.iterator in headers) &&
-  [...new Headers(Object(headers)).keys()].some((name) => name.startsWith("x-forwarded-"))
-
 const lengthOf = (input: unknown, init: unknown): string | null | undefined => {
   const body = Adapter.fieldOf(init, "body")
   if (body === undefined || body === null) return lengths.get(Object(input))
@@ -64,9 +56,8 @@ const lengthOf = (input: unknown, init: unknown): string | null | undefined => {
   if (known !== undefined) return known
   if (init instanceof Request) return lengths.get(init)
 
-  const headers = Adapter.fieldOf(init, "headers") ?? Adapter.fieldOf(input, "headers")
-  const isKept = BodyStreams.isByteStream(body) || (keepsStatedLength && !isForwarded(headers))
-  return isKept ? undefined : null
+  // workerd sends any other stream in chunks, whatever length the code states.
+  return BodyStreams.isByteStream(body) ? undefined : null
 }
 
 const convertRequest = (input: unknown, init: unknown): Values => {
@@ -176,11 +167,10 @@ function clone(this: Request | Response): unknown {
   return adopt(copy(this), this.constructor)
 }
 
-export const install = (emulation = 1): void => {
-  keepsStatedLength = emulation < 4
+/** `isWrapped` says that `WorkerHttp` adds the outermost proxies. */
+export const install = (isWrapped = false): void => {
   const { fetch, Request, Response } = globalThis
-  // From level 3, `WorkerHttp` has the outermost proxies.
-  const own = <A extends object>(message: A, Class: object): A => emulation < 3 ? adopt(message, Class) : message
+  const own = <A extends object>(message: A, Class: object): A => isWrapped ? message : adopt(message, Class)
 
   const LenientRequest: typeof Request = new Proxy(Request, {
     construct: (target, [input, init], self) => {
@@ -202,7 +192,7 @@ export const install = (emulation = 1): void => {
     },
     get: (target, name) => {
       const value: unknown = Reflect.get(target, name)
-      if (emulation >= 3 || !factories.includes(name) || !Adapter.isFunction(value)) return value
+      if (isWrapped || !factories.includes(name) || !Adapter.isFunction(value)) return value
 
       const apply = (create: Adapter.Method, _: unknown, values: Values): object =>
         own(Object(Reflect.apply(create, target, values)), LenientResponse)

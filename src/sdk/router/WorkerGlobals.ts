@@ -14,6 +14,15 @@ const viewOf = (original: object, convert: (name: PropertyKey, value: unknown) =
 const toStandardAlgorithm = (value: unknown): unknown =>
   (Adapter.fieldOf(value, "name") ?? value) === "NODE-ED25519" ? "Ed25519" : value
 
+/** Libraries take their path for Workers when they see this user agent. That of `pg` needs `cloudflare:sockets`, so its
+ * check gets Node's, however late and through whichever package it loads. */
+const userAgentFor = (original: unknown): unknown => {
+  const callers = process.getBuiltinModule("node:util").getCallSites(5)
+  return callers.some(({ functionName }) => functionName.startsWith("isCloudflareRuntime"))
+    ? original
+    : "Cloudflare-Workers"
+}
+
 export const install = (): void => {
   const subtle = viewOf(crypto.subtle, (name, method) => {
     if (!Adapter.isFunction(method) || name === "constructor") return method
@@ -21,7 +30,7 @@ export const install = (): void => {
   })
   const globals = {
     crypto: viewOf(crypto, (name, value) => name === "subtle" ? subtle : value),
-    navigator: viewOf(navigator, (name, value) => name === "userAgent" ? "Cloudflare-Workers" : value)
+    navigator: viewOf(navigator, (name, value) => name === "userAgent" ? userAgentFor(value) : value)
   }
   for (const [name, value] of Object.entries(globals)) {
     Object.defineProperty(globalThis, name, { value, configurable: true, writable: true })

@@ -1,11 +1,11 @@
 /** The contract between the router and the adapters, each of which calls one type of handler.
  *
- * An adapter looks only at what a module exports, and never at a function's text. */
+ * A deploy compiles the adapters of its declared types into the function. The executor uses them for detected ones. */
 import type * as Http from "node:http"
 import type { About } from "../../contract/protocol/RouterLink.ts"
 
 export type Method = (...values: ReadonlyArray<unknown>) => unknown
-export type Environment = Readonly<Record<string, string>>
+export type Environment = object
 
 /** The part of a fetch handler's context that the adapters use. */
 export interface Context {
@@ -36,7 +36,11 @@ export interface Call {
   readonly serveFile: (request: Request) => Promise<Response>
 }
 
-export type Handler = (call: Call) => Promise<unknown>
+export interface Handler {
+  (call: Call): Promise<unknown>
+  /** Whether its platform gives an instance one call at a time. */
+  readonly isSerial?: boolean
+}
 
 export interface Route {
   /** Absent if the route takes every method. */
@@ -54,8 +58,6 @@ export interface Route {
 export interface Source {
   readonly route: Route
   readonly module: unknown
-  /** See `Routing.emulation`. */
-  readonly emulation: number
   /** Waits for the server that the module starts while it loads. */
   readonly server: () => Promise<unknown>
 }

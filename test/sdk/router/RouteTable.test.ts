@@ -1,8 +1,8 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
-import * as RouteTable from "../../src/bundler/router/RouteTable.ts"
-import * as Routing from "../../src/bundler/Routing.ts"
+import * as Routing from "../../../src/bundler/Routing.ts"
+import * as RouteTable from "../../../src/sdk/router/RouteTable.ts"
 
 const pathOf = Effect.fnUntraced(function*(segments: ReadonlyArray<string>) {
   return `/${(yield* Effect.replicateEffect(Random.choice(segments), yield* Random.nextIntBetween(1, 3))).join("/")}`

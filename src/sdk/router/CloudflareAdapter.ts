@@ -10,11 +10,10 @@ import * as WorkerKv from "./WorkerKv.ts"
 
 /** The parsed values of the variables in `jsonEnv`. */
 const typedVariables: Record<string, unknown> = {}
-let hidesMachine = false
 
 /** Returns the variables and bindings that a Worker can read outside a call. */
 export const workerEnv = (): object => {
-  const variables: object = (hidesMachine && Reflect.get(process, RouterLink.variables)) || process.env
+  const variables: object = Reflect.get(process, RouterLink.variables) ?? process.env
   const added = { ...typedVariables, ...Reflect.get(process, RouterLink.bindings)?.() }
   return Object.keys(added).length === 0 ? variables : { ...variables, ...added }
 }
@@ -57,7 +56,6 @@ const parseVariable = (name: string): unknown => {
 }
 
 interface Settings {
-  readonly emulation: number
   readonly jsonEnv?: ReadonlyArray<string>
   readonly define?: object
   readonly isServiceWorker?: boolean
@@ -71,8 +69,7 @@ const defineVariables = (): void => {
 }
 
 /** Defines the globals of a Worker. They must exist before its module loads. */
-export const prepareCloudflare = ({ define, emulation, isServiceWorker, jsonEnv = [] }: Settings): void => {
-  hidesMachine = emulation >= 4
+export const prepareCloudflare = ({ define, isServiceWorker, jsonEnv = [] }: Settings): void => {
   for (const name of jsonEnv) if (name in process.env) typedVariables[name] = parseVariable(name)
   Object.assign(globalThis, define)
   const addEventListener = (type: string, listener: Adapter.Method): void => {
@@ -80,11 +77,11 @@ export const prepareCloudflare = ({ define, emulation, isServiceWorker, jsonEnv 
     if (!listeners.has(type)) defineVariables()
     listeners.set(type, [...listeners.get(type) ?? [], listener])
   }
-  LenientFetch.install(emulation)
+  LenientFetch.install(true)
   WorkerKv.install()
-  if (emulation >= 2) addExtensions()
-  if (emulation >= 3) WorkerHttp.install()
-  if (emulation >= 4) WorkerGlobals.install()
+  addExtensions()
+  WorkerHttp.install()
+  WorkerGlobals.install()
   // A cache may always miss.
   const cache = { match: async () => undefined, put: async () => undefined, delete: async () => false }
   Object.assign(globalThis, { addEventListener, self: globalThis, caches: { default: cache, open: async () => cache } })
@@ -110,31 +107,29 @@ const dispatchScheduled: Adapter.Method = (event) =>
 
 /** On Cloudflare, a Worker that forwards its request sends the body's length, and gets the origin's redirect instead of
  * following it. */
-const toWorkerRequest = ({ body, headers, method, signal, url }: Request, emulation: number): Request =>
+const toWorkerRequest = ({ body, headers, method, signal, url }: Request): Request =>
   new Request(url, {
     method,
     headers,
     signal,
-    redirect: emulation < 2 ? "follow" : "manual",
+    redirect: "manual",
     ...body !== null && { body: BodyStreams.toByteStream(body, headers.get("content-length")), duplex: "half" }
   })
 
-const cloudflareCall = (call: Adapter.Call, emulation: number) => {
+const cloudflareCall = (call: Adapter.Call) => {
   const fetch = (input: string | URL | Request, init?: RequestInit) => call.serveFile(new Request(input, init))
   Adapter.setClient(call, "cf-connecting-ip", "x-real-ip")
-  const request = emulation < 2 && call.request.method === "GET"
-    ? call.request
-    : toWorkerRequest(call.request, emulation)
+  const request = toWorkerRequest(call.request)
   return { request: Object.assign(request, { cf: {} }), env: { ASSETS: { fetch }, ...call.env, ...typedVariables } }
 }
 
 /** Calls a Pages Function, or a list of them. After the last one, `next` serves the static files. */
-const pagesFunction = ({ emulation, module, route }: Adapter.Source, name: string): Adapter.Handler | undefined => {
+const pagesFunction = ({ module, route }: Adapter.Source, name: string): Adapter.Handler | undefined => {
   const chain = [Adapter.exportOf(module, name)].flat()
   if (!chain.every(Adapter.isFunction)) return undefined
   const rest = /:([\w-]+)[*+]$/.exec(route.path ?? "")?.[1]
   return async (call) => {
-    const { env, request: first } = cloudflareCall(call, emulation)
+    const { env, request: first } = cloudflareCall(call)
     const params = Object.fromEntries(
       Object.entries(call.rawParams).map(([key, value]) => [key, key === rest ? value.split("/") : value])
     )
@@ -171,7 +166,7 @@ const findHandler = (given: Adapter.Source): Adapter.Handler | undefined => {
   const scheduled = scheduledOf(source) ?? (listeners.has("scheduled") ? dispatchScheduled : undefined)
   if ((route.path === undefined ? scheduled : handler ?? scheduled) === undefined) return undefined
   return async (call) => {
-    const { env, request } = cloudflareCall(call, source.emulation)
+    const { env, request } = cloudflareCall(call)
     if (call.run !== undefined && scheduled !== undefined) return runScheduled(scheduled, call, env)
     if (handler === undefined) return new Response("This function only runs on a schedule.\n", { status: 404 })
     const context = extend(call.context, { passThroughOnException: () => {}, props: {} })
@@ -181,7 +176,7 @@ const findHandler = (given: Adapter.Source): Adapter.Handler | undefined => {
 
 export const cloudflare: Adapter.Adapter = (source) => {
   const handler = findHandler(source)
-  if (handler === undefined || source.emulation < 3) return handler
+  if (handler === undefined) return undefined
   return async (call) => {
     const { headers } = call.request
     // Only Cloudflare's network sets these, so Workers trust them.

@@ -1,23 +1,17 @@
 /** Runs translated projects, and compares detected handlers with declared ones. */
 import { afterAll, describe, expect, it, onTestFinished } from "@effect/vitest"
 import { once } from "node:events"
-import * as Fs from "node:fs"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
-import * as Path from "node:path"
 import { gzipSync } from "node:zlib"
 import * as Projects from "../deploy/Projects.ts"
 
 const projects = Projects.make()
 afterAll(projects.close)
 
-/** With `emulation` 1, the file is as 0.6.0 wrote it. */
-const start = async (files: Projects.Files, emulation = 2) => {
+const start = async (files: Projects.Files) => {
   const directory = projects.write(files)
-  const { settings } = await projects.init(directory)
-  if (emulation === 1) {
-    Fs.writeFileSync(Path.join(directory, "function.json"), JSON.stringify({ ...settings, emulation: undefined }))
-  }
+  await projects.init(directory)
   return projects.start(directory)
 }
 
@@ -50,7 +44,6 @@ describe("a translated project", () => {
       const { headers, status } = await app.call(line, sent)
       expect([status, headers.get("set-cookie"), headers.get("x-cookies")]).toEqual([302, "s=1", "1"])
     }
-    expect(await (await start(files, 1)).text("/")).toBe("200 home")
   })
 
   it("gives a Worker typed variables, constants, UTF-8 headers and automatic encoding", async () => {
@@ -99,7 +92,6 @@ describe("a translated project", () => {
     const app = await start(files)
     const paths = ["/api/price", "/.netlify/functions/price", "/about"]
     expect(await Promise.all(paths.map((path) => app.text(path)))).toEqual(["200 price", "200 price", "200 page"])
-    expect(await (await start(files, 1)).text("/api/price")).toBe("200 page")
   })
 
   it("gives Netlify's headers only to files", async () => {
@@ -137,10 +129,7 @@ describe("a translated project", () => {
       "401 live,/link,/link",
       "401 live,/link,/live/link"
     ])
-    expect([await app.text("POST /form", form), await (await start(lambda, 1)).text("POST /form", form)]).toEqual([
-      "200 YT0x",
-      "200 a=1"
-    ])
+    expect(await app.text("POST /form", form)).toBe("200 YT0x")
     const preflight = (path: string, origin: string) =>
       app.call(`OPTIONS ${path}`, { headers: { origin, "access-control-request-method": "POST" } })
     expect((await preflight("/link", "https://a.test")).status).toBe(204)
@@ -191,7 +180,7 @@ describe("a translated project", () => {
   )
 })
 
-describe("a declared handler answers as a detected one does, apart from the manual's differences", () => {
+describe("a declared handler answers as a detected one does", () => {
   const typed = (type: string, body: string) => ({ headers: { "content-type": type }, body })
   const requests: Record<string, readonly [string, Projects.Sent?]> = {
     get: ["/a?x=1&x=2&y=%C3%A9"],
@@ -231,14 +220,7 @@ describe("a declared handler answers as a detected one does, apart from the manu
   it("for Vercel", async () => {
     const code = `export default (req, res) => "nothing" in req.query ? res.send(null)
       : res.status(200).json({ query: req.query, cookies: req.cookies, body: req.body, url: req.url })`
-    expect(await differences("vercel", code)).toEqual([
-      "get body",
-      "cookies cookies",
-      "cookies body",
-      "pdf body",
-      "nothing type",
-      "nothing text"
-    ])
+    expect(await differences("vercel", code)).toEqual([])
   })
 
   it("for Lambda", async () => {
@@ -247,6 +229,6 @@ describe("a declared handler answers as a detected one does, apart from the manu
       headers: "nothing" in (event.queryStringParameters ?? {}) ? {} : { "content-type": "application/json" },
       body: JSON.stringify({ ...event, http: requestContext.http, stage: requestContext.stage, memory: context.memoryLimitInMB,
         isNamed: context.functionName.startsWith("project-") }) })`
-    expect(await differences("lambda", code)).toEqual(["pdf body", "pdf isBase64Encoded", "nothing type"])
+    expect(await differences("lambda", code)).toEqual([])
   })
 })
