@@ -59,6 +59,8 @@ export interface Options {
   readonly tasks?: ReadonlyArray<string> | undefined
   /** The paths that the function's volume keeps, relative to its working directory. */
   readonly volumes?: ReadonlyArray<string> | undefined
+  /** The paths whose changes the app can lose. */
+  readonly disposable?: ReadonlyArray<string> | undefined
   /** Whether the function may consist of background processes alone. */
   readonly hasProcesses?: boolean
   /** The directory that contains the function's `function.json`, if any. */
@@ -123,6 +125,8 @@ export interface Bundled {
   readonly command?: string | null
   /** Whether the function starts through a shell script instead of an entry file. */
   readonly needsScripts?: boolean
+  /** Whether a start script, a Procfile or a `command` starts the function. */
+  readonly isStarted?: boolean
   /** Whether the project's start script runs, and does something other than run the entry file. */
   readonly overridesEntry?: boolean
   /** Why the project's start script cannot run, if the entry file was packed in its place. */

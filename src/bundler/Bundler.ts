@@ -275,7 +275,7 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
     (packed) =>
       packed === undefined
         ? inferred().catch(withNotice(start))
-        : { ...packed, overridesEntry: overridesEntry(start, path, packed) },
+        : { ...packed, isStarted: packed.style !== undefined, overridesEntry: overridesEntry(start, path, packed) },
     async (cause: unknown) => {
       if (!Schema.is(BundleError)(cause) || cause.missingProgram === undefined) throw cause
       return { ...await inferred().catch(() => Promise.reject(cause)), scriptProblem: cause.message }

@@ -6,6 +6,7 @@ import type { Launch } from "../contract/Launch.ts"
 import * as Publication from "../contract/Publication.ts"
 import * as Scripts from "../contract/Scripts.ts"
 import * as SiteIndex from "../contract/SiteIndex.ts"
+import * as UnsavedData from "../contract/UnsavedData.ts"
 import * as AssetPack from "./AssetPack.ts"
 import type { Bundled, Generated, Options } from "./Bundled.ts"
 import type { Compiler } from "./Compiler.ts"
@@ -126,10 +127,17 @@ export const packSite = ({ isSpa, output, project }: Frameworks.Site, options: O
 }
 
 /** Lists the deployed files that look like a database, except for fixtures and the files that the user listed. */
-const findDatabases = (tree: FileTree.FileTree, cwd: string, listed: ReadonlyArray<string>): ReadonlyArray<string> =>
+const findDatabases = (
+  tree: FileTree.FileTree,
+  cwd: string,
+  listed: ReadonlyArray<string>,
+  { disposable = [] }: Options
+): ReadonlyArray<string> =>
   [...new Set(tree.sources).difference(new Set(listed))]
     .filter((file) => database.test(file) && FileTree.isInside(cwd, file) && !FileTree.isThirdParty(file))
-    .map((file) => FileTree.relativeTo(cwd, file)).filter((path) => !fixture.test(path)).sort().slice(0, 5)
+    .map((file) => FileTree.relativeTo(cwd, file)).filter((path) =>
+      !fixture.test(path) && !UnsavedData.isDisposable(disposable, path)
+    ).sort().slice(0, 5)
 
 type Launcher = ProcessApp.Options["start"]
 
@@ -277,6 +285,7 @@ export const packApp = async (app: App, options: Options) => {
     ...start.entry === undefined ? {} : main,
     ...port,
     ...start.script !== undefined && start.entry === undefined && commands ? { variables: commands.variables } : {},
+    ...options.disposable && { disposable: options.disposable },
     path
   }
   const served = options.generated !== undefined ? addGenerated(tree, cwd, options.generated) : addServed(
@@ -301,7 +310,7 @@ export const packApp = async (app: App, options: Options) => {
     probes: [...tree.probes],
     isDebuggable: options.inspectPort !== undefined && compiler.modules.size > 0,
     ...served,
-    databases: findDatabases(tree, cwd, listed),
+    databases: findDatabases(tree, cwd, listed, options),
     entry: start.entry ?? modules.at(-1) ?? Path.join(cwd, "package.json"),
     command: commandOf(start, cwd),
     needsScripts: start.script !== undefined && start.entry === undefined,
@@ -339,16 +348,17 @@ export const packCommand = (cwd: string, command: NonNullable<Launch["command"]>
   dependencies.addDeclared(cwd)
   dependencies.commit({ isComplete: true })
   const python = VirtualEnv.add(tree, cwd)
-  const start = { command, path: python.path }
+  const start = { command, path: python.path, ...options.disposable && { disposable: options.disposable } }
   const served = addServed(tree, cwd, options)
   const { notices, ...described } = describeTree(tree, ProcessApp.pack({ tree, cwd, start }))
   return {
     ...described,
     ...served,
-    databases: findDatabases(tree, cwd, listed),
+    databases: findDatabases(tree, cwd, listed, options),
     notices: [...notices, ...local, ...python.notices, ...served.notices],
     runtime: "process",
     reason: "it has a command",
+    isStarted: true,
     command: commandOf(start, cwd),
     entry: Path.join(cwd, "function.json")
   }

@@ -34,6 +34,8 @@ export interface Launch {
   readonly isWorkerd?: true
   /** The working directory. Default: the root. */
   readonly cwd?: string
+  /** The paths in `cwd` whose changes the app can lose. */
+  readonly disposable?: ReadonlyArray<string>
   /** Symbolic links to create. Each key is the path of a link, and each value is the path of its target. */
   readonly links?: Readonly<Record<string, string>>
   /** Empty directories to create. */

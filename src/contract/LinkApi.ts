@@ -61,7 +61,9 @@ export interface ControlApi {
     }
   >
   /** An instance has data outside its volume. Once the instance has stopped, that data `isLost`. */
-  readonly discarded: Notification<UnsavedData & { readonly name: string; readonly isLost: boolean }>
+  readonly discarded: Notification<
+    UnsavedData & { readonly name: string; readonly version: string; readonly isLost: boolean }
+  >
   readonly shortage: Notification<Executor.Shortage>
   readonly thrashing: Notification<Link.Thrashing>
   /** Extends a version's start lease. Sent every 100 ms while an instance is starting. */

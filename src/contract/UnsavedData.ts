@@ -10,6 +10,10 @@ export interface UnsavedData {
 
 const withoutSlash = (path: string): string => path.replace(/\/$/, "")
 
+/** Whether a path is one of the `declared` ones, or inside one. */
+export const isDisposable = (declared: ReadonlyArray<string>, path: string): boolean =>
+  declared.some((each) => `${path}/`.startsWith(`${each}/`))
+
 /** Whether the data is at one of the volume's own paths, because the app has removed the link there. */
 export const isUnlinked = ({ paths, volumes }: UnsavedData): boolean =>
   paths.some((path) => volumes.map(Volume.placeOf).includes(withoutSlash(path)))
@@ -22,5 +26,7 @@ export const advise = (data: UnsavedData, live?: string): string => {
   const toFlag = (path: string): string =>
     path.endsWith("/") || Volume.isFile(path) ? withoutSlash(path) : Volume.filePrefix + path
   const flags = data.paths.map((path) => `--volume ${Scripts.quote(toFlag(path))}`).join(" ")
-  return `To keep such data, ${live === undefined ? "deploy with `" : `run \`shoal update ${live} `}${flags}\`.`
+  const list = data.paths.map((path) => JSON.stringify(withoutSlash(path))).join(", ")
+  return `To keep such data, ${live === undefined ? "deploy with `" : `run \`shoal update ${live} `}${flags}\`. ` +
+    `If the app can lose it, or only reads it, add "disposable": [${list}] to function.json.`
 }

@@ -10,16 +10,11 @@ describe("secret input", () => {
   it.effect("gives the same value however the file was saved", () =>
     Effect.gen(function*() {
       const windows = "\uFEFFä\r\nb\r\n"
-      for (
-        const bytes of [
-          Buffer.from("ä\nb"),
-          Buffer.from("ä\nb\n\n"),
-          Buffer.from(windows),
-          Buffer.from(windows, "utf16le")
-        ]
-      ) {
-        assert.strictEqual(yield* read([bytes]), "ä\nb")
+      for (const bytes of [Buffer.from("ä\nb\n"), Buffer.from(windows), Buffer.from(windows, "utf16le")]) {
+        assert.strictEqual(yield* read([bytes]), "ä\nb\n")
       }
+      assert.strictEqual(yield* read([Buffer.from("ä\nb")]), "ä\nb")
+      for (const text of ["ä", "ä\n", "ä\r\n\r\n"]) assert.strictEqual(yield* read([Buffer.from(text)]), "ä")
     }))
 
   it.effect("rejects empty, binary and endless input", () =>

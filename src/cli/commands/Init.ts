@@ -255,9 +255,6 @@ const detect = Effect.fnUntraced(
         : [Platforms.describe(directory, from)]
       return Promise.resolve({ isApp, platforms })
     })
-    if (first === undefined && names.includes("index.ts") && flags.force !== true) {
-      return yield* exists(directory, "index.ts")
-    }
     if (first?.marker === "" && !["google", "netlify", "vercel"].includes(first.id)) {
       return yield* new CommandError({
         message: `${directory} has no configuration file for ${first.name}`,

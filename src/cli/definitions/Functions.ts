@@ -128,7 +128,10 @@ export const deploy = Command.make(
     save: toggle("save", "Write the flags to function.json after a successful deploy"),
     keepEnv: Flag.withHidden(toggle("keep-env", "The same as --keep")),
     ...migrationFlags,
-    skipSnapshot: toggle("skip-snapshot", "Run D1 migrations even if there is no room for a snapshot"),
+    skipSnapshot: toggle(
+      "skip-snapshot",
+      "Run migrations or a release command even if there is no room for a snapshot"
+    ),
     detachVolume: texts({
       flag: "detach-volume",
       metavar: "PATH",

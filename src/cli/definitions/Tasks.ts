@@ -58,7 +58,10 @@ export const run = Command.make("run", {
   ),
   tty: toggle("tty", "Give the command a terminal, for a shell or a console"),
   noInput: toggle("no-input", "Do not forward a pipe or a file on stdin"),
-  noMask: toggle("no-mask", "Do not mask secrets in the output; output to a file is never masked"),
+  noMask: toggle(
+    "no-mask",
+    "Do not mask secrets in the output; stdout that goes to a pipe or file of its own is never masked"
+  ),
   ...client
 }, (flags) => runClient(flags, load, (_) => _.run(flags))).pipe(
   Command.withDescription("Run a command on a node with an app's files, variables and secrets"),

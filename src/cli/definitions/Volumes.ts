@@ -60,12 +60,16 @@ const upload = Command.make("import", {
 const set = Command.make("set", {
   name,
   interval: text({ flag: "interval", metavar: "DURATION", description: "Time between snapshots; at first 1h" }),
-  maxSize: text({ flag: "max-size", metavar: "SIZE", description: "Largest volume that gets snapshots; at first 2G" }),
+  maxSize: text({
+    flag: "max-size",
+    metavar: "SIZE",
+    description: "Largest volume that gets snapshots; at first 1024G"
+  }),
   maxPause: text({ flag: "max-pause", metavar: "DURATION", description: "Longest pause for a snapshot; at first 2s" }),
   release: text({
     flag: "release",
     metavar: "stop|share",
-    description: "Whether the app stops for its release command; at first share"
+    description: "Whether the app stops for its release command; at first stop"
   }),
   ...client
 }, (flags) => runClient(flags, load, (_) => _.set(flags))).pipe(

@@ -5,8 +5,6 @@ import * as Decisions from "../../bundler/site/Decisions.ts"
 import type * as Manifest from "../../contract/Manifest.ts"
 import type { Options } from "../../contract/options/Options.ts"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
-import * as Volume from "../../contract/protocol/Volume.ts"
-import * as UnsavedData from "../../contract/UnsavedData.ts"
 import { abridge, pluralize } from "../../os/text/Phrase.ts"
 import * as Table from "../output/Table.ts"
 import { type Bundled, Session } from "../Session.ts"
@@ -74,19 +72,6 @@ export const warn = Effect.fnUntraced(function*(text: string) {
   yield* printError(`${terminal.color ? `\u001b[1;33m${line}\u001b[0m` : line}\n`)
 })
 
-/** Warns about the deployed databases that are outside `volumes`, unless one of the node's `warnings` names them. */
-const warnAboutDatabases = (
-  { databases = [] }: Bundled,
-  { volumes = [], warnings = [] }: Partial<Record<"volumes" | "warnings", ReadonlyArray<string>>>
-) => {
-  const isNamed = (path: string): boolean => warnings.some((text) => text.includes(`--volume ${path.split("/")[0]}`))
-  const paths = databases.filter((path) => Volume.toStored(volumes, path) === undefined && !isNamed(path))
-  return paths.length === 0 ? Effect.void : warn(
-    `changes to ${paths.join(", ")} are lost whenever the app stops or goes idle. ` +
-      `${UnsavedData.advise({ paths, volumes })} If the app only reads a file, list it under "files" in function.json`
-  )
-}
-
 /** Warns about settings that often have unintended effects. */
 const advise = Effect.fnUntraced(function*(bundle: Subject) {
   const { domains, name, style } = bundle
@@ -99,14 +84,14 @@ const advise = Effect.fnUntraced(function*(bundle: Subject) {
 })
 
 /** The fields of the node's response that affect the warnings. */
-interface Reported extends Partial<Record<"domains" | "volumes" | "warnings", ReadonlyArray<string>>> {
+interface Reported {
+  readonly domains?: ReadonlyArray<string> | undefined
   readonly nodeVersion?: string | undefined
 }
 
 /** Prints the warnings about one function, whether it is deployed alone, with its project or as a dry run. */
 export const review = Effect.fnUntraced(function*(bundle: Subject, reported: Reported = {}) {
   yield* advise({ ...bundle, domains: reported.domains ?? bundle.domains })
-  yield* warnAboutDatabases(bundle, { ...bundle.options, ...reported })
   const mismatch = StartupReport.engineMismatch(bundle.nodeRange, reported.nodeVersion)
   if (mismatch !== undefined) yield* warn(mismatch)
 })

@@ -158,19 +158,24 @@ const originOf = (
   return { hasFile: true, isNamed, project: member?.project }
 }
 
+/** Returns the settings of a function without a `function.json`. */
+const readDefaults = Effect.fnUntraced(function*(path: string, isMember: boolean) {
+  const bare: Settings = {
+    path,
+    env: {},
+    limits: {},
+    external: [],
+    files: [],
+    fields: {},
+    ...yield* readProcfile(path)
+  }
+  return isMember ? bare : { ...bare, notices: [...Project.describeIgnored(path), ...bare.notices] }
+})
+
 /** Reads a function's settings, including its project's defaults. Pass `known` if the project is already loaded. */
 export const read = Effect.fn("FunctionSettings.read")(
   function*(path: string, { environment, isLocal = false }: Selection = {}, known?: Project.Member) {
-    const bare: Settings = {
-      path,
-      env: {},
-      limits: {},
-      external: [],
-      files: [],
-      fields: {},
-      ...yield* readProcfile(path)
-    }
-    const defaults = known ? bare : { ...bare, notices: [...Project.describeIgnored(path), ...bare.notices] }
+    const defaults = yield* readDefaults(path, known !== undefined)
     const member = known ?? (yield* Effect.mapError(Project.findMember(path), failed))
     const home = Project.settingsDirectoryOf(path)
     const directory = home ?? dirname(path)
@@ -214,6 +219,7 @@ export const read = Effect.fn("FunctionSettings.read")(
         runtime: found.runtime,
         command: found.command,
         directory: home,
+        disposable: found.disposable,
         excluded,
         envFiles: allEnvFiles,
         copy: isCopy ? { foreign: foreignFiles, own: [...applied, ...ownFiles], isLocal } : undefined,

@@ -18,10 +18,11 @@ const pasteMs = 100
 const invalid = (what: string, problem: string): CommandError =>
   new CommandError({ reason: "bad-value", message: `cannot use ${what}: ${problem}` })
 
-/** Normalizes line endings and removes trailing newlines, which `echo` and editors add. */
+/** Normalizes line endings, and removes the trailing newlines that `echo` and editors add to a single line. Several
+ * lines are a file, such as an SSH key, which needs its last one. */
 const clean = (text: string, what: string): Effect.Effect<string, CommandError> => {
   const lines = text.split(/\r\n?|\n/)
-  const value = lines.slice(0, lines.findLastIndex((line) => line !== "") + 1).join("\n")
+  const value = lines.findLastIndex((line) => line !== "") > 0 ? lines.join("\n") : lines[0] ?? ""
   const problem = SecretValue.findProblem(value)
   return problem === undefined ? Effect.succeed(value) : Effect.fail(invalid(what, problem))
 }

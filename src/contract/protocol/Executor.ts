@@ -211,6 +211,10 @@ export interface Instance {
   readonly unsaved?: Promise<ReadonlyArray<string>>
   /** The data that was lost when the instance exited. */
   readonly discarded?: ReadonlyArray<string> | undefined
+  /** Returns the paths of the databases that the app has written outside its volume. */
+  findDatabases?(): Promise<ReadonlyArray<string>>
+  /** Has the app's files at the volume's paths copied there once it exits. Resolves after that, with any error. */
+  bequeath?(volume: Mount): Promise<string | undefined>
   /** Recent event loop time per call, or 0 if unknown. */
   readonly costMs?: number
   /** Recent event loop utilization, from 0 to 1. */

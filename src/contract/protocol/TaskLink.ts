@@ -55,6 +55,8 @@ export type Request =
   | Run
   /** Stops everything that uses a function's volume. */
   | { readonly _tag: "Release"; readonly name: string }
+  /** Fills the new paths of a function's volume with the files of its running instance. */
+  | { readonly _tag: "Inherit"; readonly name: string; readonly paths: ReadonlyArray<string> }
   /** Replaces the instances of a function, one at a time. */
   | { readonly _tag: "Replace"; readonly name: string }
 

@@ -7,8 +7,9 @@
 export interface Location {
   readonly node: string
   readonly id: string
-  /** Whether everything else stops using the volume while a release command runs. */
-  readonly stopsForRelease?: boolean
+  /** Whether everything else stops using the volume while a release command runs. By default, it does unless the app
+   * has several instances. */
+  readonly stopsForRelease?: boolean | undefined
 }
 
 export interface Mount {

@@ -278,6 +278,7 @@ const Settings = Schema.Struct({
   }),
   private: field(List(Line), "Static files to [withhold](static-sites.md#public-files), as lines of `.gitignore`."),
   files: field(TextOrList, "[Paths or globs](deploying.md#adding-and-excluding-files) to deploy. `!` excludes files."),
+  disposable: field(Volumes, "The files and directories that the app [can lose](volumes.md#data-outside-a-volume)."),
   secrets: field(List(Text), "[Secrets](secrets.md#secrets) to expose, as `NAME` or `VARIABLE=@NAME`.", "secret"),
   kv: field(
     Schema.Union([List(BindingName), stored.kv.schema]),

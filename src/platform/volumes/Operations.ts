@@ -33,6 +33,8 @@ export interface Parts {
   readonly copies: Copies.Copies
   readonly snapshots: SnapshotStore
   readonly send: Volumes["send"]
+  /** Fills new paths with the files of the function's running instance. The caller must not hold the lock. */
+  readonly inherit: (name: string, paths: ReadonlyArray<string>) => Effect.Effect<void, VolumeError>
   /** Stops everything that uses the volume on this node, and keeps it from starting until the scope closes. */
   readonly freeze: (name: string) => Effect.Effect<void, VolumeError, Scope.Scope>
 }
@@ -94,6 +96,7 @@ const amend = Effect.fnUntraced(function*({ copies }: Parts, name: Name, record:
   yield* commit(name, record, { ...next, revision })
 })
 
+/** Returns the paths that it has added, and warnings. */
 export const prepare = Effect.fnUntraced(function*(parts: Parts, { holder, manifest }: Input<"Prepare">) {
   const { copies, disk, self } = parts
   const { bundle, name, options } = manifest
@@ -122,13 +125,13 @@ export const prepare = Effect.fnUntraced(function*(parts: Parts, { holder, manif
     (item) => item instanceof Uint8Array ? item : { ...item, path: Volume.toStored(added, item.path) ?? item.path }
   )
   const warnings = yield* HiddenFiles.find(disk, manifest, { entry, kept: record.paths })
-  if (added.length === 0) return warnings
+  if (added.length === 0) return { added, warnings }
   yield* copies.save(copy)
   yield* disk.write(Copies.nameOf(copy), added.map(Volume.directoryOf), seed)
   const next = { ...record, paths: [...record.paths, ...added].sort() }
   yield* existing === undefined ? commit(name, before, next) : amend(parts, name, existing, next)
   yield* Effect.annotateLogs(Effect.logInfo("created a volume"), { function: name, paths: added.join(", ") })
-  return warnings
+  return { added, warnings }
 })
 
 export const noVolume = (name: string): VolumeError =>

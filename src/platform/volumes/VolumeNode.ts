@@ -225,11 +225,23 @@ const asOwner = Effect.fnUntraced(
   }
 )
 
+const prepare = Effect.fnUntraced(function*(parts: Parts, command: Operations.Input<"Prepare">) {
+  const { name } = command.manifest
+  const paths: Array<string> = []
+  const create = Effect.map(Operations.prepare(parts, command), ({ added, warnings }) => {
+    paths.push(...added)
+    return warnings
+  })
+  const warnings = yield* asOwner(parts, name, command, create)
+  if (paths.length > 0) yield* parts.inherit(name, paths)
+  return warnings
+})
+
 const run = (parts: Parts, command: Command): Warnings => {
   const { snapshots } = parts
   switch (command._tag) {
     case "Prepare":
-      return asOwner(parts, command.manifest.name, command, Operations.prepare(parts, command))
+      return prepare(parts, command)
     case "Snapshot":
       return asOwner(parts, command.name, command, takeSnapshot(parts, command))
     case "Configure":
@@ -283,10 +295,16 @@ export const make = Effect.fnUntraced(function*(store: Store["Service"], disk: D
     const { code, message } = yield* tasks.run({ _tag: "Release", name }, () => Effect.void)
     if (code !== 0) return yield* new VolumeError({ reason: "unavailable", message: `stopping ${name} ${message}` })
   })
+  const inherit: Parts["inherit"] = Effect.fnUntraced(function*(name, paths) {
+    const { code, message } = yield* tasks.run({ _tag: "Inherit", name, paths }, () => Effect.void)
+    if (code !== 0) {
+      return yield* failed(`cannot copy the running instance's files to the volume of ${name}: ${message}`)
+    }
+  })
   const handle: Volumes["handle"] = (command) => provide(run(parts, command))
   const send: Volumes["send"] = (node, command) => node === self ? handle(command) : peers.send(node, command)
   const copies = Copies.make(store, disk, self)
-  const parts: Parts = { self, disk, copies, snapshots, send, freeze, lock, attempts: new Map() }
+  const parts: Parts = { self, disk, copies, snapshots, send, freeze, inherit, lock, attempts: new Map() }
   const reportDisk = Problems.track<VolumeError>("volumes", ({ message }) => ({
     check: "volumes",
     message,

@@ -3,6 +3,7 @@
  * Invariants: R4 (the merge picks the maximum of a total order), V1 (only the copy with the record's `id` is used). */
 import * as Order from "effect/Order"
 import * as Schema from "effect/Schema"
+import * as Struct from "effect/Struct"
 import * as Manifest from "../../contract/Manifest.ts"
 import type * as Volume from "../../contract/protocol/Volume.ts"
 import * as Kind from "../catalog/Kind.ts"
@@ -67,7 +68,7 @@ export const kind = Kind.make({
   merge: Order.max(order),
   isOver: ({ isRemoved }) => isRemoved === true,
   toGateway: ({ id, isRemoved, node, settings }): Volume.Location | undefined =>
-    isRemoved === true ? undefined : { id, node, ...settings?.stopsForRelease && { stopsForRelease: true } }
+    isRemoved === true ? undefined : { id, node, ...Struct.pick(settings ?? {}, ["stopsForRelease"]) }
 })
 
 export const indexesOf = ({ snapshots }: VolumeRecord): ReadonlyArray<string> => [

@@ -11,19 +11,14 @@ export const Settings = Schema.Struct({
   maxBytes: between(2 ** 20, 2 ** 40, "1 MiB to 1 TiB"),
   /** How long a snapshot may pause the app. With 0, it never does. */
   maxPauseMs: between(0, 10_000, "0 to 10 seconds"),
-  /** Whether the app stops while its release command runs. */
+  /** Whether the app stops while its release command runs. By default, it does unless it has several instances. */
   stopsForRelease: Schema.optionalKey(Schema.Boolean)
 })
 export type Settings = typeof Settings.Type
 
-const defaults: Required<Settings> = {
-  intervalMs: 3_600_000,
-  maxBytes: 2 * 2 ** 30,
-  maxPauseMs: 2000,
-  stopsForRelease: false
-}
+const defaults = { intervalMs: 3_600_000, maxBytes: 2 ** 40, maxPauseMs: 2000 }
 
-export const of = ({ settings }: { readonly settings?: Settings | undefined }): Required<Settings> => ({
+export const of = ({ settings }: { readonly settings?: Settings | undefined }): Settings & typeof defaults => ({
   ...defaults,
   ...settings
 })

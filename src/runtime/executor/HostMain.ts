@@ -201,6 +201,7 @@ const receive = (message: Control.ToHost): void => {
     }
     case "Measure": // Only the supervisor receives these.
     case "Serve":
+    case "Ask":
     case "Run":
     case "Acknowledge":
     case "Input":

@@ -40,6 +40,11 @@ const receive = (message: Control.ToHost): void => {
   }
   if (message._tag === "Assign") return apps.get(message.id)?.assign()
   if (message._tag === "Serve") return apps.get(message.id)?.watchData()
+  if (message._tag === "Ask") {
+    const { about, id, question } = message
+    const answered = apps.get(id)?.answer(about) ?? Promise.resolve({})
+    return void answered.then((answer) => send({ _tag: "Answer", id, question, answer }))
+  }
   if (message._tag === "Measure") return apps.get(message.id)?.measure(message.started)
   if (message.app === undefined) return
   const sockets = Path.dirname(message.path)

@@ -1,15 +1,14 @@
-/** Calls the handlers that take `(req, res)`: plain listeners and apps, Vercel Functions, and Google's functions. */
+/** Calls the handlers that take `(req, res)`: plain listeners and apps, and Vercel Functions. */
 import type { AsyncLocalStorage } from "node:async_hooks"
 import type * as Http from "node:http"
 import * as Cookies from "../../contract/Cookies.ts"
 import * as Adapter from "./Adapter.ts"
 import * as BodyStreams from "./BodyStreams.ts"
-import * as ExpressSubset from "./ExpressSubset.ts"
 import * as FetchAdapters from "./FetchAdapters.ts"
 import * as NodeBridge from "./NodeBridge.ts"
 
 /** Finds the listener of a function, a server, or an Express, Koa or Fastify app. */
-const listenerOf = async (app: unknown): Promise<NodeBridge.Listener | undefined> => {
+export const listenerOf = async (app: unknown): Promise<NodeBridge.Listener | undefined> => {
   if (Adapter.isFunction(app)) return app
   const ready = Adapter.methodOf(app, "ready")
   if (ready !== undefined) {
@@ -27,7 +26,7 @@ const find = async ({ module, route, server }: Adapter.Source): Promise<NodeBrid
   await listenerOf(await Adapter.exportOf(module, route.export ?? "default")) ??
     (route.export === undefined ? listenerOf(await server()) : undefined)
 
-const messageOf = ({ request: { body, method }, url }: Adapter.Call, path = url.pathname): NodeBridge.Message => ({
+export const messageOf = ({ request: { body, method }, url }: Adapter.Call, path = url.pathname): NodeBridge.Message => ({
   method,
   url: path + url.search,
   body
@@ -42,49 +41,6 @@ export const node: Adapter.Adapter = async (source) => {
         messageOf(call),
         (request, response) => listener(Object.assign(request, { params: call.params }), response)
       ))
-}
-
-/** The framework's module that creates a server without a port, and its main module unless it is older than 2.1. */
-type Framework = readonly [testing: unknown, main?: unknown]
-
-export const google = (load: () => Promise<Framework>): Adapter.Adapter => async ({ module, route }) => {
-  const [testing, main] = await load()
-  const invoke = (owner: unknown, name: string, ...values: ReadonlyArray<unknown>): unknown => {
-    const method = Adapter.exportOf(owner, name)
-    return Adapter.isFunction(method) ? method(...values) : undefined
-  }
-  const exported = Adapter.exportOf(module, route.export ?? "default")
-  const isRegistered = route.export !== undefined && invoke(testing, "getFunction", route.export) !== undefined
-  if (!isRegistered && !Adapter.isFunction(exported)) return undefined
-  const name = isRegistered ? route.export : `f-${crypto.randomUUID()}`
-  if (!isRegistered) invoke(main, "http", name, exported)
-  const type = Adapter.fieldOf(Adapter.exportOf(testing, "SignatureType"), "HTTP") ?? "http"
-  const server = main === undefined
-    ? invoke(testing, "getServer", exported, type)
-    : invoke(testing, "getTestServer", name)
-  const listener = await listenerOf(server)
-  return listener && ((call) => NodeBridge.send(call, messageOf(call, Adapter.pathWithin(route, call.url)), listener))
-}
-
-/** Calls a Google function without the framework. */
-export const googleBuiltIn: Adapter.Adapter = ({ module, route }) => {
-  const handler = Adapter.exportOf(module, route.export ?? "default")
-  if (!Adapter.isFunction(handler)) return undefined
-  // An app brings its own helpers.
-  const isApp = Adapter.methodOf(handler, "listen") !== undefined
-  return async (call) => {
-    const fields = ExpressSubset.bodyFields(call, await Adapter.bodyOf(call.request))
-    if (fields === undefined) return new Response("Invalid JSON\n", { status: 400 })
-    const message = { ...messageOf(call, Adapter.pathWithin(route, call.url)), body: null }
-    return NodeBridge.send(call, message, async (request, response) => {
-      // As under the framework, the stream has ended before the function runs.
-      await process.getBuiltinModule("node:stream/promises").finished(request.resume())
-      const length = call.request.headers.get("content-length")
-      if (length !== null) request.headers["content-length"] = length
-      Object.assign(request, fields, isApp ? {} : ExpressSubset.requestHelpers(call, request))
-      return handler(request, Object.assign(response, isApp ? {} : ExpressSubset.responseHelpers(response)))
-    })
-  }
 }
 
 class InvalidJson extends Error {
@@ -151,7 +107,8 @@ const prepare = (call: Adapter.Call): { readonly method: string; readonly url: U
   const { headers } = call.request
   for (const name of ["content-type", "content-length"]) headers.delete(name)
   headers.set("user-agent", "vercel-cron/1.0")
-  if (call.env["CRON_SECRET"] !== undefined) headers.set("authorization", `Bearer ${call.env["CRON_SECRET"]}`)
+  const secret = Adapter.fieldOf(call.env, "CRON_SECRET")
+  if (typeof secret === "string") headers.set("authorization", `Bearer ${secret}`)
   return { method: "GET", url }
 }
 

@@ -43,9 +43,20 @@ describe("shoal init", () => {
       assert.hasAllKeys(JSON.parse(Fs.readFileSync(Path.join(directory, "function.json"), "utf8")), ["name"])
     }))
 
-  it.effect.each(["index.ts", "function.json"])("changes nothing if %s exists", (file) =>
+  it.effect("describes a server whose source is index.ts, and leaves that file alone", () =>
+    Effect.gen(function*() {
+      const directory = Fs.mkdtempSync(Path.join(root, "server-"))
+      const files = { "index.ts": "mine", "main.js": "", "package.json": `{ "scripts": { "start": "node main.js" } }` }
+      for (const [name, text] of Object.entries(files)) Fs.writeFileSync(Path.join(directory, name), text)
+      yield* run(directory)
+      assert.sameMembers(Fs.readdirSync(directory), [...Object.keys(files), "function.json"])
+      assert.strictEqual(Fs.readFileSync(Path.join(directory, "index.ts"), "utf8"), "mine")
+    }))
+
+  it.effect("changes nothing if function.json exists", () =>
     Effect.gen(function*() {
       const directory = Fs.mkdtempSync(Path.join(root, "taken-"))
+      const file = "function.json"
       Fs.writeFileSync(Path.join(directory, file), "mine")
       assert.propertyVal(yield* Effect.flip(run(directory)), "reason", "exists")
       assert.deepStrictEqual(Fs.readdirSync(directory), [file])

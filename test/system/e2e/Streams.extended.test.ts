@@ -141,16 +141,16 @@ it("runs commands faithfully on the volume's node", async () => {
     promisify(execFile)("sh", ["-c", `${prelude}; ${line}`], { cwd: nodes.cluster.folder, env })
   await sh("printf postgres://postgres:postgres@db/app | shoal secret set DB && shoal env set python --secret DB")
   const [masked, file, raw, unread, read, terminal] = await Promise.all([
-    sh("shoal run python -- echo I like postgresql"),
+    sh("shoal run python -- echo I like postgresql 2>&1"),
     sh("shoal run python -- echo I like postgresql > copy && cat copy"),
     sh("shoal run python --no-mask -- echo I like postgresql"),
     sh("printf 'a\\nb\\n' | shoal run python -- sleep 2"),
     sh("echo hi | shoal run python -- 'sleep 1; cat /dev/stdin'"),
     sh("shoal run python --tty -- locale charmap < /dev/null")
   ])
-  expect(masked).toMatchObject({ stdout: "I like [secret]ql\n", stderr: expect.stringContaining("--no-mask") })
+  expect(masked.stdout).toMatch(/I like \[secret\]ql\n[^]*--no-mask/)
   expect([file.stdout, raw.stdout, read.stdout]).toEqual(["I like postgresql\n", "I like postgresql\n", "hi\n"])
-  expect(file.stderr).toContain("written to the output file unmasked")
+  expect(file.stderr).toContain("written to stdout unmasked")
   expect(raw.stderr + read.stderr).not.toContain("warning")
   expect(unread.stderr).toContain("--no-input")
   expect(terminal.stdout).toContain("UTF-8")

@@ -103,9 +103,21 @@ export type ToHost =
   | { readonly _tag: "Assign"; readonly id: number; readonly memoryMb: number }
   /** An app has started, and is about to receive calls. */
   | { readonly _tag: "Serve"; readonly id: number }
+  /** Asks about an app's files. The `Answer` has the same `question`. */
+  | { readonly _tag: "Ask"; readonly id: number; readonly question: number; readonly about: DataQuestion }
   /** Asks for the `Load` of an app that has received `started` calls on its port. */
   | { readonly _tag: "Measure"; readonly id: number; readonly started: number }
   | { readonly _tag: "Kill"; readonly id: number; readonly graceMs: number }
+
+export type DataQuestion =
+  | { readonly _tag: "FindDatabases" }
+  /** Answered once the app has exited, and its files are in the volume. */
+  | { readonly _tag: "Bequeath"; readonly volume: Mount }
+
+export interface DataAnswer {
+  readonly paths?: ReadonlyArray<string>
+  readonly error?: string
+}
 
 export interface Line {
   readonly callId: string | undefined
@@ -152,6 +164,7 @@ export type ToNode =
   | { readonly _tag: "Finished"; readonly id: number; readonly exit: TaskLink.Exit; readonly wasKilled: boolean }
   /** A running app has data that will be lost with its files. */
   | { readonly _tag: "Unsaved"; readonly id: number; readonly paths: ReadonlyArray<string> }
+  | { readonly _tag: "Answer"; readonly id: number; readonly question: number; readonly answer: DataAnswer }
   | { readonly _tag: "Report"; readonly id: number; readonly report: GroupControl.Report }
   /** After an uncaught exception, the worker finishes its calls and takes no new ones. */
   | { readonly _tag: "Retired"; readonly id: number; readonly cause: string }

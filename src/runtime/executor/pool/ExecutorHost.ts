@@ -89,6 +89,7 @@ export class ExecutorHost implements Host {
   readonly #tasks = new Map<number, (message: Control.ToNode) => void>()
   /** The process group of each app and task. */
   readonly #groups = new Map<number, number>()
+  readonly #questions = new Map<number, (answer: Control.DataAnswer) => void>()
   readonly #booting = new Map<number, Booting>()
   readonly exited: Promise<Executor.ExitReason>
   #lastId = 0
@@ -222,6 +223,15 @@ export class ExecutorHost implements Host {
     if (this.runtime === "process") this.#send({ _tag: "Serve", id })
   }
 
+  /** Asks the supervisor about an app's files. */
+  ask(id: number, about: Control.DataQuestion): Promise<Control.DataAnswer> {
+    if (this.runtime !== "process" || this.#gone) return Promise.resolve({})
+    const question = ++this.#lastId
+    this.#send({ _tag: "Ask", id, question, about })
+    return new Promise<Control.DataAnswer>((resolve) => this.#questions.set(question, resolve))
+      .finally(() => this.#questions.delete(question))
+  }
+
   /** Requests a load report for an app whose calls go directly to its port. */
   measure(id: number, started: number): void {
     this.#send({ _tag: "Measure", id, started })
@@ -334,6 +344,8 @@ export class ExecutorHost implements Host {
       }
       case "Unsaved":
         return this.runtime === "process" ? this.#workers.get(message.id)?.unsaved.resolve(message.paths) : undefined
+      case "Answer":
+        return this.#questions.get(message.question)?.(message.answer)
       case "Report":
         return this.#workers.get(message.id)?.onReport?.(message.report)
       case "Retired":
@@ -395,6 +407,7 @@ export class ExecutorHost implements Host {
   }
 
   #ended(end: Omit<Executor.ExitReason, "kind">, resolve: (reason: Executor.ExitReason) => void): void {
+    for (const answer of this.#questions.values()) answer({ error: end.message })
     if (this.#gone) return
     this.#gone = true
     const reason: Executor.ExitReason = this.#reason ?? { kind: "host-crash", ...end, ...this.launcher.explainExit?.() }

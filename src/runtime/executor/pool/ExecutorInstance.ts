@@ -3,6 +3,7 @@
  *
  * Invariants: F1 (every call ends exactly once, so calling a stopped instance fails the stream instead of throwing). */
 import * as Executor from "../../../contract/protocol/Executor.ts"
+import type { Mount } from "../../../contract/protocol/Volume.ts"
 import * as Mux from "../../mux/Mux.ts"
 import * as LoadMeter from "../guest/LoadMeter.ts"
 import type { CpuWatch } from "./CpuWatch.ts"
@@ -82,6 +83,14 @@ export abstract class ExecutorInstance implements Executor.Instance {
 
   get discarded(): ReadonlyArray<string> | undefined {
     return this.worker.discarded
+  }
+
+  async findDatabases(): Promise<ReadonlyArray<string>> {
+    return (await this.worker.host.ask(this.worker.id, { _tag: "FindDatabases" })).paths ?? []
+  }
+
+  async bequeath(volume: Mount): Promise<string | undefined> {
+    return (await this.worker.host.ask(this.worker.id, { _tag: "Bequeath", volume })).error
   }
 
   get costMs(): number {

@@ -27,6 +27,7 @@ export interface Host {
   assign(id: number, memoryMb: number): void
   lowerPriority(worker: ExecutorWorker, nice: number): void
   serve(id: number): void
+  ask(id: number, about: Control.DataQuestion): Promise<Control.DataAnswer>
   measure(id: number, started: number): void
   activityOf(worker: ExecutorWorker): Activity | undefined
   threadsOf(worker: ExecutorWorker): CpuWait.Threads

@@ -11,6 +11,7 @@ import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promi
 import type { Launch } from "../../../contract/Launch.ts"
 import * as Lifecycle from "../../../contract/Lifecycle.ts"
 import { warningPrefix } from "../../../contract/protocol/LogLines.ts"
+import type { Mount } from "../../../contract/protocol/Volume.ts"
 import * as UnsavedData from "../../../contract/UnsavedData.ts"
 import * as Clock from "../../../os/Clock.ts"
 import { CpuClock } from "../../../os/process/CpuClock.ts"
@@ -66,6 +67,8 @@ export class App {
   #hasTimedOut = false
   #isReady = false
   #exposure: Promise<void> | undefined
+  /** Set if the app's files go to a volume when it exits. */
+  #bequest: { readonly volume: Mount; readonly resolve: (answer: Control.DataAnswer) => void } | undefined
 
   constructor(options: Options) {
     this.#options = options
@@ -103,6 +106,12 @@ export class App {
     })
   }
 
+  async answer(about: Control.DataQuestion): Promise<Control.DataAnswer> {
+    if (about._tag === "FindDatabases") return { paths: await this.#data?.findDatabases() ?? [] }
+    if (this.#stopping.signal.aborted) return {}
+    return new Promise((resolve) => this.#bequest = { volume: about.volume, resolve })
+  }
+
   #end(message: string, kind: Exit["kind"] = "crashed", exitCode: number | null = null): void {
     this.#exit.resolve({ kind, message, ...exitCode !== null && { exitCode } })
     this.#stopping.abort()
@@ -117,13 +126,24 @@ export class App {
     await this.#terminate()
     this.#output.writer.reportDropped()
     await this.#options.sandbox?.kill()
-    const unsaved = await this.#data?.close() ?? []
+    const unsaved = await this.#data?.close(this.#bequest?.volume.paths) ?? []
     const discarded = this.#isReady ? unsaved : []
     if (discarded.length > 0) this.#warn(`the data in ${discarded.join(", ")} was discarded`)
     send({ _tag: "Exit", id, ...exit, discarded })
     this.#server?.close()
     Ports.release(this.#port)
-    if (this.#root !== undefined) await directories.release(this.#root)
+    if (this.#root !== undefined && await this.#bequeath()) await directories.release(this.#root)
+  }
+
+  /** Returns false if the app's directory has the only copy of its data. */
+  async #bequeath(): Promise<boolean> {
+    if (this.#bequest === undefined) return true
+    const { resolve, volume } = this.#bequest
+    const failure = await this.#data?.bequeath(volume).catch((cause: unknown) => String(cause))
+    resolve(
+      failure === undefined ? {} : { error: `${failure}. The files are in ${this.#root} until the node restarts` }
+    )
+    return failure === undefined
   }
 
   /** A deploy repeats the warnings of the instance that it starts. */

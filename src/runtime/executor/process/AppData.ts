@@ -4,17 +4,19 @@ import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
 import * as Volume from "../../../contract/protocol/Volume.ts"
+import * as UnsavedData from "../../../contract/UnsavedData.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import * as AppDirectory from "./AppDirectory.ts"
+import * as Bequest from "./Bequest.ts"
 import * as CommandLine from "./CommandLine.ts"
 import * as LaunchFile from "./LaunchFile.ts"
 import { VolumeFile } from "./VolumeFile.ts"
 import * as VolumeUsers from "./VolumeUsers.ts"
 
 const disposable = /^(?:node_modules|site-packages|__pycache__|te?mp|caches?|logs?)$|\.(?:log|pid|lock|te?mp)\b|~$/
-/** Hidden paths are mostly build output, so only the databases in them count. An app's home has its own rule. */
-const hidden = /(?:^|(?<!^~)\/)\.(?!data(?:\/|$))/
-const hiddenCaches = /^\.(?:git|venv|.*cache)$/
+/** Frameworks keep rendered pages beside their build, so only the databases there count. */
+const built = /(?:^|\/)\.(?:next|nuxt|output|svelte-kit|astro|vite|turbo|vercel|netlify)(?:\/|$)/
+const hiddenCaches = /^\.(?:git|venv|shoal-.*|.*cache)$/
 const database = /\.(?:db|sqlite3?|duckdb|rdb|ldb|nedb)$|(?:^|\/)(?:db|database|data)\.json$/
 const uploads = /^(?:.*?\/)??(?:uploads?|media|storage|\.?data|attachments)(?=\/)/
 const code = "**/*.{js,mjs,cjs,ts,py,php,rb,html,sql}"
@@ -62,6 +64,8 @@ export class AppData {
   readonly #cwd: string
   readonly #deployed: string
   readonly #volumes: ReadonlyArray<string>
+  /** The paths that the app has declared as disposable. */
+  readonly #disposable: ReadonlyArray<string>
   readonly #options: Options
   readonly #untrack: Array<() => void> = []
   readonly #files = new Map<string, VolumeFile>()
@@ -73,7 +77,8 @@ export class AppData {
   /** The caller must `close` the result. */
   constructor(options: Options) {
     const { root, source, volume: { paths, root: stored } = { root: "", paths: [] }, warn } = this.#options = options
-    const { cwd = "" } = LaunchFile.read(root)
+    const { cwd = "", disposable: declared = [] } = LaunchFile.read(root)
+    this.#disposable = declared
     this.#cwd = Path.join(root, cwd)
     this.#deployed = Path.join(source, cwd)
     this.#volumes = paths.map(Volume.placeOf)
@@ -149,12 +154,22 @@ export class AppData {
     return []
   }
 
+  /** Returns the paths that a volume needs in order to keep the databases that the app has written so far. */
+  findDatabases(): Promise<ReadonlyArray<string>> {
+    return this.#findUnsaved((file) => database.test(file))
+  }
+
+  /** Copies the app's files to new paths of its volume. The app must have exited. */
+  bequeath(volume: Volume.Mount): Promise<void> {
+    return Bequest.deliver(volume, (path) => this.#locate(path))
+  }
+
   /** Saves the volume's files, and returns the paths of the data that is lost. The app must have exited. */
-  async close(): Promise<ReadonlyArray<string>> {
+  async close(bequeathed: ReadonlyArray<string> = []): Promise<ReadonlyArray<string>> {
     this.#closing.abort()
     await Promise.all(this.#files.values().map((file) => file.close()))
     for (const untrack of this.#untrack.splice(0)) untrack()
-    return this.#findUnsaved()
+    return this.#findUnsaved((file) => Volume.toStored(bequeathed, file) === undefined)
   }
 
   /** Returns the place on the host of a directory of the app, or of its home if the path starts with `~`. */
@@ -164,7 +179,7 @@ export class AppData {
     return isHome && /^~(?:\/|$)/.test(path) ? Path.join(temporary, path.slice(1)) : Path.join(this.#cwd, path)
   }
 
-  async #findUnsaved(): Promise<ReadonlyArray<string>> {
+  async #findUnsaved(isWanted = (_file: string): boolean => true): Promise<ReadonlyArray<string>> {
     const found = new Set<string>()
     const directories = ["", "~"]
     const hiddenDirectories: Array<string> = []
@@ -179,8 +194,9 @@ export class AppData {
           entries++
           if (isDisposable(directory, entry.name) || this.#files.get(path)?.isUnsaved === false) continue
           const file = path.replace(/-(?:wal|shm|journal)$/, "")
-          if (entry.isDirectory()) (hidden.test(path) ? hiddenDirectories : directories).push(path)
-          if (hidden.test(path) && !database.test(file)) continue
+          if (UnsavedData.isDisposable(this.#disposable, file)) continue
+          if (entry.isDirectory()) (/(?:^|\/)\./.test(path) ? hiddenDirectories : directories).push(path)
+          if (!isWanted(file) || (built.test(path) && !database.test(file))) continue
           if (!entry.isFile() || found.values().some((each) => each.endsWith("/") && path.startsWith(each))) continue
           const stats = await Fs.promises.lstat(Path.join(pinned, entry.name)).catch(() => undefined)
           const since = database.test(file) || uploads.test(file) ? this.#startedAt : this.#readyAt
@@ -202,7 +218,7 @@ export class AppData {
       while (!homeParents.test(Path.dirname(keeper))) keeper = Path.dirname(keeper)
       return keeper === file ? file : `${keeper}/`
     }
-    const directory = uploads.exec(file)?.[0] ?? Path.dirname(file)
+    const directory = uploads.exec(file)?.[0] ?? /^\.[^/]+(?=\/)/.exec(file)?.[0] ?? Path.dirname(file)
     if (directory === "." || this.#volumes.some((each) => each.startsWith(`${directory}/`))) return file
     // Deploys never change a volume, so it must not take in deployed files, except for the initial data.
     const pattern = uploads.test(file) ? code : "**/*"

@@ -56,8 +56,10 @@ export class StickyRouting {
   step(call: Call, event: DispatchState.Event): Decision {
     const { info, pool } = call
     const { peers, self } = this.#options
-    if (!pool.isSingle) call.session ??= SessionTag.read(pool.manifest, info.headers)
-    if (pool.manifest.options?.volumes !== undefined) return this.#stepWithVolume(call, event)
+    if (pool.isSticky && !pool.isSingle) call.session ??= SessionTag.read(pool.manifest, info.headers)
+    if (pool.manifest.options?.volumes !== undefined || this.#volumes.isDonor(pool.manifest)) {
+      return this.#stepWithVolume(call, event)
+    }
     const node = pool.isSingle ? this.#findOwner() : this.#findSessionNode(call)
     if (node === undefined) return undefined
     const failure = DispatchState.findStickyFailure(call.dispatchState, event)
@@ -84,7 +86,7 @@ export class StickyRouting {
     const failure = DispatchState.findStickyFailure(call.dispatchState, event)
     if (failure !== undefined) return { _tag: "Fail", reason: failure }
     const live = this.#lifecycle.functions.entries.get(name)?.live
-    if (isSingle && live !== undefined && live.version !== version) {
+    if ((isSingle || this.#volumes.isDonor(call.pool.manifest)) && live !== undefined && live.version !== version) {
       if (info.ref !== undefined) return this.#reject(call, "only the live version can use the function's volume")
       this.#switchTo(call, live)
       return this.#park(call)

@@ -4,6 +4,7 @@
  * progress. Once there is none, new calls are held back briefly, and are let in again if the rest do not finish either.
  * Subscriptions never finish, so they are closed, and their clients reconnect. */
 import * as Executor from "../../../contract/protocol/Executor.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import * as Clock from "../../../os/Clock.ts"
 import type { Call } from "../dispatch/Call.ts"
 import type { CallLifecycle } from "../dispatch/CallLifecycle.ts"
@@ -22,12 +23,13 @@ export interface Options extends Clock.Clock {
 export class Cutover {
   /** Whether new calls may go to the old instances. */
   isServing = true
-  readonly #name: string
+  readonly #isAffected: (manifest: Link.Version) => boolean
   readonly #options: Options
   readonly #lifecycle: CallLifecycle
 
-  constructor(name: string, options: Options, lifecycle: CallLifecycle) {
-    this.#name = name
+  /** `isAffected` selects the versions whose instances stop. */
+  constructor(isAffected: (manifest: Link.Version) => boolean, options: Options, lifecycle: CallLifecycle) {
+    this.#isAffected = isAffected
     this.#options = options
     this.#lifecycle = lifecycle
   }
@@ -79,7 +81,7 @@ export class Cutover {
   }
 
   #isLocal({ pool: { manifest }, slot }: Call): boolean {
-    return slot !== undefined && manifest.name === this.#name && manifest.options?.volumes !== undefined
+    return slot !== undefined && this.#isAffected(manifest)
   }
 
   #listFinite(): ReadonlyArray<Call> {

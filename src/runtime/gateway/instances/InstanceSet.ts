@@ -540,8 +540,8 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   }
 
   #noteUnsaved(paths: ReadonlyArray<string>, isLost: boolean): void {
-    const { name, options } = this.manifest
-    if (paths.length > 0) this.#owner.link.notify("discarded", { name, paths, volumes: options?.volumes ?? [], isLost })
+    const { name, options: { volumes = [] } = {}, version } = this.manifest
+    if (paths.length > 0) this.#owner.link.notify("discarded", { name, version, paths, volumes, isLost })
   }
 
   #noteCrash(crash: Crash): void {

@@ -128,9 +128,7 @@ export const run = async (
   const urgency = { isBackground, isScaleUp: room.need() === "reclaimable", waiting: room.waiting }
   const spec = { version, name, bundlePath, env, limits, options, domains, isEssential, ...urgency, ...hooks }
   const launch = (spec: Executor.StartSpec): Promise<Executor.Instance> =>
-    options?.volumes === undefined
-      ? launchWithRoom(spec)
-      : resources.volumes.use(manifest, "instance", (volume) => launchWithRoom({ ...spec, volume }))
+    resources.volumes.use(manifest, "instance", (volume) => launchWithRoom({ ...spec, volume }))
   const launchWithRoom = async (spec: Executor.StartSpec): Promise<Executor.Instance> => {
     while (true) {
       const need = room.need()

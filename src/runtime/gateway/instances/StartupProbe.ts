@@ -11,6 +11,7 @@ import * as Group from "../../../contract/protocol/Group.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
 import { warningPrefix } from "../../../contract/protocol/LogLines.ts"
 import * as Stability from "../../../contract/Stability.ts"
+import * as UnsavedData from "../../../contract/UnsavedData.ts"
 import type * as Channel from "../../../os/Channel.ts"
 import * as Clock from "../../../os/Clock.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
@@ -121,6 +122,16 @@ export class StartupProbe {
     )
   }
 
+  /** Explains why a new version must not go live although it runs. */
+  async #findFlaw(instance: Executor.Instance, { options }: Link.Version): Promise<string | undefined> {
+    if (instance.isExposed === true && this.#options.refusesExposed) return exposed
+    const paths = await instance.findDatabases?.() ?? []
+    return paths.length === 0 ?
+      undefined :
+      `it keeps a database in ${paths.join(", ")}, which would be lost when the app stops. ` +
+      UnsavedData.advise({ paths, volumes: options?.volumes ?? [] })
+  }
+
   async #try(manifest: Link.Version, isPrewarm: boolean, domains: ReadonlyArray<string>): Promise<Link.StartupResult> {
     const { dispatcher, isKnown } = this.#options
     const pool = dispatcher.pool(manifest)
@@ -180,9 +191,8 @@ export class StartupProbe {
         return failed(exit.kind, `it failed ${seconds} s after starting: ${exit.message}`, exit.exitCode)
       }
     }
-    if (started.isExposed === true && this.#options.refusesExposed && !isPrewarm && !isKnown(manifest.version)) {
-      return { ...refused("crashed", exposed), tookMs }
-    }
+    const flaw = isPrewarm || isKnown(manifest.version) ? undefined : await this.#findFlaw(started, manifest)
+    if (flaw !== undefined) return { ...refused("crashed", flaw), tookMs }
 
     const separation = dispatcher.local.executor.separations?.find(({ version }) => version === manifest.version)
     if (separation !== undefined) warnings.add(Group.describe(separation))

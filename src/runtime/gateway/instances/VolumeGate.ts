@@ -31,6 +31,8 @@ interface State {
   last: Promise<unknown>
   releases: number
   cutover?: Cutover | undefined
+  /** The version whose files have filled new paths. It uses them from then on, so that a failed deploy loses nothing. */
+  donor?: { readonly version: string; readonly paths: ReadonlyArray<string> } | undefined
 }
 
 export class VolumeGate {
@@ -60,9 +62,13 @@ export class VolumeGate {
     return Twins.machineOf(this.locations.get(name)?.node ?? "") === Twins.machineOf(this.#options.self)
   }
 
+  isDonor({ name, version }: Link.Version): boolean {
+    return this.#states.size > 0 && this.#states.get(name)?.donor?.version === version
+  }
+
   /** Whether a version must not run now, because another one is live or is being deployed. */
   isDisplaced(manifest: Link.Version): boolean {
-    if (!Versions.isExclusive(manifest)) return false
+    if (!Versions.isExclusive(manifest) && !this.isDonor(manifest)) return false
     const live = this.#lifecycle.functions.entries.get(manifest.name)?.live?.version
     const checked = this.#poolsOf(manifest.name)
       .filter((pool) => pool.manifest.version !== live && pool.isHeld(this.#options.now()))
@@ -83,8 +89,8 @@ export class VolumeGate {
     kind: "instance" | "task" | "release",
     start: (volume: Volume.Mount | undefined) => Promise<A>
   ): Promise<A> {
-    const { limits: { timeoutMs }, name, options: { volumes: paths } = {} } = manifest
-    if (paths === undefined) return start(undefined)
+    const { limits: { timeoutMs }, name } = manifest
+    if (this.#pathsOf(manifest).length === 0) return start(undefined)
     const state = this.#stateOf(name)
     const { releases } = state
     const root = await this.#options.link.ask("volume", name)
@@ -92,7 +98,7 @@ export class VolumeGate {
     if (state.releases !== releases) return this.use(manifest, kind, start)
     const refuse = (message: string) => new Executor.StartError({ reason: "no-volume", message })
     if (typeof root !== "string") throw refuse(root?.error ?? "the node is shutting down")
-    const isAlone = kind === "release" && this.locations.get(name)?.stopsForRelease === true
+    const isAlone = kind === "release" && (this.locations.get(name)?.stopsForRelease ?? Versions.isExclusive(manifest))
     const started = this.#inTurn(state, async () => {
       if (isAlone) await this.#cutOver(manifest, () => true)
       if (kind === "instance" && Versions.isExclusive(manifest)) {
@@ -101,7 +107,7 @@ export class VolumeGate {
         await this.#cutOver(manifest, (user) => "isIdle" in user, () => this.isDisplaced(manifest))
         if (this.isDisplaced(manifest)) throw refuse(`another version of ${name} is using the volume`)
       }
-      const user = await start({ root, paths })
+      const user = await start({ root, paths: this.#pathsOf(manifest) })
       state.users.set(user, manifest)
       // An instance counts as exited while it finishes its calls after an uncaught exception.
       const forget = () => state.users.delete(user)
@@ -113,6 +119,26 @@ export class VolumeGate {
     return started
   }
 
+  /** Stops the live version, and copies the files of its instance to the volume's new paths. Returns any error. */
+  async inherit(name: string, paths: ReadonlyArray<string>): Promise<string | undefined> {
+    const live = this.#lifecycle.functions.entries.get(name)?.live
+    const pool = live?.options?.runtime === "process" ? this.#lifecycle.pools.get(live.version) : undefined
+    if (pool === undefined) return undefined
+    const root = await this.#options.link.ask("volume", name)
+    if (typeof root !== "string") return root?.error ?? "the node is shutting down"
+
+    const { manifest, slots } = pool
+    const state = this.#stateOf(name)
+    return this.#inTurn(state, async () => {
+      const copied = slots[0]?.instance.bequeath?.({ root, paths })
+      if (copied === undefined) return undefined
+      state.donor = { version: manifest.version, paths: [...this.#pathsOf(manifest), ...paths] }
+      for (const { instance } of slots) state.users.set(instance, manifest)
+      await this.#cutOver(manifest, (user) => "isIdle" in user)
+      return copied
+    })
+  }
+
   /** Resolves once everything that has been allowed to use the volume has exited. */
   release(name: string): Promise<void> {
     const state = this.#stateOf(name)
@@ -120,7 +146,18 @@ export class VolumeGate {
     return this.#inTurn(state, async () => {
       await Clock.sleep(this.#options, 0) // An instance that has just started joins its pool first.
       await this.#stop(name, () => true, false)
+      state.donor = undefined
     })
+  }
+
+  #pathsOf({ name, options, version }: Link.Version): ReadonlyArray<string> {
+    const donor = this.#states.get(name)?.donor
+    return donor?.version === version ? donor.paths : options?.volumes ?? []
+  }
+
+  #makeCutover(name: string): Cutover {
+    const isAffected = (manifest: Link.Version): boolean => manifest.name === name && this.#pathsOf(manifest).length > 0
+    return new Cutover(isAffected, this.#options, this.#lifecycle)
   }
 
   #stateOf(name: string): State {
@@ -147,7 +184,7 @@ export class VolumeGate {
   ): Promise<void> {
     const state = this.#stateOf(name)
     const { releases } = state
-    const cutover = state.cutover = new Cutover(name, this.#options, this.#lifecycle)
+    const cutover = state.cutover = this.#makeCutover(name)
     const hasWaitingCalls = (): boolean => this.#poolsOf(name).some((_) => _.slots.length === 0 && _.queue.size > 0)
     try {
       await Clock.sleep(this.#options, 0) // An instance that has just started joins its pool first.
@@ -162,8 +199,8 @@ export class VolumeGate {
   async #stop(name: string, isSelected: (user: User) => boolean, endsCalls: boolean): Promise<void> {
     const reason = "its volume is needed elsewhere"
     const { users } = this.#stateOf(name)
-    for (const pool of this.#poolsOf(name)) if (pool.manifest.options?.volumes !== undefined) pool.withdraw()
-    const cutover = new Cutover(name, this.#options, this.#lifecycle)
+    for (const pool of this.#poolsOf(name)) if (this.#pathsOf(pool.manifest).length > 0) pool.withdraw()
+    const cutover = this.#makeCutover(name)
     cutover.closeStreams()
     // An app may take no notice that a call has ended, and would then never seem idle.
     const awaited = endsCalls && cutover.endCalls() > 0 ? "nothing" : "calls"

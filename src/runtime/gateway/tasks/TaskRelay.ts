@@ -51,7 +51,11 @@ export class TaskRelay {
   #handle(request: TaskLink.Request, reply: Reply): Promise<TaskLink.Exit> {
     if (request._tag === "Run") return this.#run(request, reply)
     if (request._tag === "Replace") return this.#replace(request.name, reply)
-    return this.#dispatcher.local.volumes.release(request.name).then(() => done)
+    const { volumes } = this.#dispatcher.local
+    if (request._tag === "Release") return volumes.release(request.name).then(() => done)
+    return volumes.inherit(request.name, request.paths).then((error) =>
+      error === undefined ? done : TaskLink.failed(error)
+    )
   }
 
   async #run(request: TaskLink.Run, reply: Reply): Promise<TaskLink.Exit> {

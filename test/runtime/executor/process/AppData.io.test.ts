@@ -129,6 +129,7 @@ describe("data outside a volume", () => {
     [".state/cms.sqlite", ".state/"],
     ["var/.state/db/cms.db-wal", "var/.state/db/"],
     [".app.db", ".app.db"],
+    [".workflow-data/runs/1.json", ".workflow-data/"],
     ["tmp/.notes/.index/notes.db", "~/.notes/"],
     ["tmp/.notes/notes.db", "~/.notes/"],
     ["tmp/.local/share/notes/a", "~/.local/share/notes/"]
@@ -150,7 +151,7 @@ describe("data outside a volume", () => {
     await sleep(20)
     const unsaved = data.awaitUnsaved()
     for (const file of ["error.log", "app.log.1", "server.pid", "tmp/a.db", "tmp/.cache/a.db"]) write(file)
-    for (const file of [".next/a.html", ".next/static/media/a.png", ".mypy_cache/cache.db", ".env"]) write(file)
+    for (const file of [".next/a.html", ".next/static/media/a.png", ".mypy_cache/cache.db"]) write(file)
     expect([await data.close(), await unsaved]).toEqual([[], []])
   })
 

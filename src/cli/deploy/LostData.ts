@@ -1,0 +1,24 @@
+/** Stops the deploy of an app whose files show that it would lose its data. */
+import * as Effect from "effect/Effect"
+import * as DependencyHints from "../../bundler/DependencyHints.ts"
+import type { Options } from "../../contract/options/Options.ts"
+import * as Volume from "../../contract/protocol/Volume.ts"
+import * as UnsavedData from "../../contract/UnsavedData.ts"
+import { CommandError } from "../Failure.ts"
+import type { Bundled } from "../Session.ts"
+
+interface Subject extends Pick<Bundled, "databases" | "runtime"> {
+  readonly folder: string
+  readonly options: Options
+  readonly variables: ReadonlyArray<string>
+}
+
+export const check = (
+  { databases = [], folder, options: { volumes = [] }, runtime, variables }: Subject
+): Effect.Effect<void, CommandError> => {
+  const paths = databases.filter((path) => Volume.toStored(volumes, path) === undefined)
+  const message = paths.length > 0
+    ? `changes to ${paths.join(", ")} would be lost whenever the app stops. ${UnsavedData.advise({ paths, volumes })}`
+    : runtime === "process" && DependencyHints.findObstacle(folder, variables)
+  return message ? Effect.fail(new CommandError({ message, reason: "not-bundled" })) : Effect.void
+}
