@@ -26,7 +26,10 @@ const find = async ({ module, route, server }: Adapter.Source): Promise<NodeBrid
   await listenerOf(await Adapter.exportOf(module, route.export ?? "default")) ??
     (route.export === undefined ? listenerOf(await server()) : undefined)
 
-export const messageOf = ({ request: { body, method }, url }: Adapter.Call, path = url.pathname): NodeBridge.Message => ({
+export const messageOf = (
+  { request: { body, method }, url }: Adapter.Call,
+  path = url.pathname
+): NodeBridge.Message => ({
   method,
   url: path + url.search,
   body

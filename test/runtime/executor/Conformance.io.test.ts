@@ -153,10 +153,15 @@ describe.each(pools)("A handler from another platform, %s isolation", (_, pool) 
     const instance = await pool.start(folder.write(`export const handler = async () => ({
       statusCode: 200, headers: { "Set-Cookie": "a=1", x: "1" }, multiValueHeaders: { "set-cookie": ["b=2"], x: ["1"] }
     })`))
-    assert.deepStrictEqual((await Calls.call(instance, "/")).headers, [["content-type", "text/plain; charset=utf-8"], ["set-cookie", "a=1"], ["set-cookie", "b=2"], [
-      "x",
-      "1"
-    ]])
+    assert.deepStrictEqual((await Calls.call(instance, "/")).headers, [
+      ["content-type", "text/plain; charset=utf-8"],
+      ["set-cookie", "a=1"],
+      ["set-cookie", "b=2"],
+      [
+        "x",
+        "1"
+      ]
+    ])
   })
 
   it("is told how to replace Deno.serve", async () => {

@@ -87,13 +87,17 @@ const on = (where: ReadonlyArray<Listener>, who: ReadonlyArray<Caller>): Route["
   Object.fromEntries(where.map((listener) => [listener, who]))
 
 const shop = { ...Fakes.manifestOf("shop"), options: { kv: { DB: true } } } satisfies Link.Version
-const restricted = { ...on(["local", "preview"], instances), http: deployers }
+/** A preview reaches only its own functions. */
+const production: ReadonlyArray<Listener> = ["http", "local"]
+const restricted = { local: instances, http: deployers }
 const events = { local: ["shop"], http: full } as const
 
 const ownRoutes: ReadonlyArray<Route> = [
-  { request: "GET /function/shop", allowed: on(internal, callers) },
-  { request: "GET /function/shop:live", allowed: on(internal, callers) },
-  { request: "GET /", host: "shop.test", allowed: { ...on([...internal, "public TLS"], callers), public: callers } },
+  { request: "GET /function/shop", allowed: on(production, callers) },
+  { request: "GET /function/cart", allowed: { preview: ["preview"] } },
+  { request: "POST /async-function/cart", allowed: { preview: ["preview"] } },
+  { request: "GET /function/shop:live", allowed: on(production, callers) },
+  { request: "GET /", host: "shop.test", allowed: { ...on([...production, "public TLS"], callers), public: callers } },
   { request: `GET /function/shop@${shop.version}`, allowed: restricted },
   { request: `GET /function/shop:@${shop.version}`, allowed: restricted },
   { request: "POST /async-function/shop", allowed: restricted },
@@ -110,7 +114,7 @@ const ownRoutes: ReadonlyArray<Route> = [
   { request: "GET /metrics", allowed: on(internal, callers) },
   { request: "OPTIONS *", allowed: on(internal, callers) },
   { request: "GET /.well-known/acme-challenge/token", allowed: on(internet, callers) },
-  { request: "GET /.well-known/shoal-check", host: "shop.test", allowed: on([...internal, ...internet], callers) },
+  { request: "GET /.well-known/shoal-check", host: "shop.test", allowed: on([...production, ...internet], callers) },
   { request: "GET /system/metrics", allowed: on(["http", "admin domain"], readers) },
   { request: "POST /system/token", allowed: on(operator, [...readers, "deploy shop", "deploy bank"]) },
   { request: "POST /system/call", body: `{"path":"/function/shop"}`, allowed: on(operator, deployers) },

@@ -1,4 +1,4 @@
-import { assert, describe, it } from "@effect/vitest"
+import { assert, describe, expect, it } from "@effect/vitest"
 import * as Fs from "node:fs/promises"
 import * as Http from "node:http"
 import * as Net from "node:net"
@@ -64,10 +64,9 @@ describe("Gateway", () => {
     const draining = nodes.first.gateway.drain().then(() => {
       drained = true
     })
-    await new Promise((done) => setImmediate(done))
+    // The listener first accepts the connections that are already waiting.
+    await expect.poll(() => Nodes.call(nodes.first, "/healthz").then(() => "served", () => "refused")).toBe("refused")
     assert.isFalse(drained)
-    const refused = await Nodes.call(nodes.first, path).then(() => "served", () => "refused")
-    assert.strictEqual(refused, "refused")
     held.forEach((stream) => Fakes.reply(stream, "done"))
     assert.strictEqual((await answer).text, "done")
     await draining

@@ -2,7 +2,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Privileges from "../../tools/Privileges.ts"
-import { type Answer, ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
+import { adminHeaders, type Answer, ended, LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 /** Runs the command with a small file system mounted on its data directory. */
 const small = `for word; do [ "$before" = --data-dir ] && folder=$word; before=$word; done
@@ -32,7 +32,11 @@ const fill = (node: Node): () => void => {
 
 describe.runIf(Privileges.canMount())("a master whose disk is full", () => {
   it("hands over, so that writes keep working, with a warning if they have fewer copies", async () => {
+    // The first node's local token is in its own mount namespace.
+    const env = { SHOAL_KEY: btoa("TEST ONLY, not a secret: key 1..") }
     const cluster = await LocalCluster.start(4, {
+      env,
+      headers: adminHeaders(env.SHOAL_KEY),
       placeOf: (name) => ({
         host: "127.0.0.1",
         command: name === "n1" ? ["unshare", "--mount", "sh", "-c", small, "sh"] : ["env"]
@@ -56,10 +60,10 @@ describe.runIf(Privileges.canMount())("a master whose disk is full", () => {
       leaver?.kill("SIGTERM")
       await ended(leaver ?? full)
       const server = ["--server", contact?.http ?? ""]
-      const created = await shoal(["token", "create", "ci", ...server])
+      const created = await shoal(["token", "create", "ci", ...server], { env })
       assert.strictEqual(created.code, 0, created.stderr)
       assert.include(created.stderr, "stored on only 2 of 3 disks")
-      assert.match((await shoal(["doctor", ...server])).stdout, /n1: cannot write the catalog to disk/)
+      assert.match((await shoal(["doctor", ...server], { env })).stdout, /n1: cannot write the catalog to disk/)
       free()
       await waitUntil("it has written what it could not", async () => {
         const records = Fs.readdirSync(`/proc/${full.process.pid}/root${full.dataDir}/records`)
