@@ -6,7 +6,7 @@ const Text = Schema.String.check(Schema.isMaxLength(300))
 /** Names of settings, such as `env.API_KEY`, `memoryMb` or `jobs.attempts`. */
 export const Settings = Schema.Array(Text).check(Schema.isMaxLength(512))
 
-/** The place that a function is deployed from. It is empty outside any project, repository and package. */
+/** The place that a function is deployed from. It is empty if the sender has no files, as in the dashboard. */
 export const Source = Schema.Struct({
   project: Schema.optionalKey(Text),
   /** The directory in the Git repository that contains the function. Absent outside a repository. */
@@ -15,10 +15,12 @@ export const Source = Schema.Struct({
   remote: Schema.optionalKey(Text),
   /** The repository's first commit, which a shallow clone lacks. */
   commit: Schema.optionalKey(Text),
-  /** A hash of the location of a repository that has no remote and no commit. */
+  /** A hash of the absolute path of the directory that contains the function. Recorded only without a remote. */
   checkout: Schema.optionalKey(Text),
   /** The name in the nearest `package.json`. */
-  package: Schema.optionalKey(Text)
+  package: Schema.optionalKey(Text),
+  /** The directory in that package that contains the function. */
+  packagePath: Schema.optionalKey(Text)
 }).annotate({ identifier: "Source" })
 export type Source = typeof Source.Type
 

@@ -1,20 +1,22 @@
 /** Decides whether a deploy comes from the same place as the version that it replaces. PURE. */
+import * as Struct from "effect/Struct"
 import type * as Manifest from "../../contract/Manifest.ts"
 import type { Source } from "../../contract/options/Origins.ts"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 
 type Version = Pick<Manifest.Manifest, "name" | "options">
 
-/** One equal mark is enough, because a fork has another remote and a shallow clone has no first commit. */
+/** Two sources are the same only if they share a mark. One is enough, because a fork has another remote, a shallow clone
+ * has no first commit, and an amended first commit has only its place on the disk. */
 const isSame = (live: Source, next: Source): boolean => {
-  const compare = (field: keyof Source): ReadonlyArray<boolean> =>
-    live[field] === undefined || next[field] === undefined ? [] : [live[field] === next[field]]
-  if (compare("project").includes(true)) return true
-  if (compare("path").length === 0) return compare("package").includes(true)
+  const shares = (mark: keyof Source): boolean => live[mark] !== undefined && live[mark] === next[mark]
+  const differs = (mark: keyof Source): boolean => live[mark] !== undefined && next[mark] !== undefined && !shares(mark)
+  if (shares("project")) return true
+  if (shares("remote") || shares("commit")) return live.path === next.path
 
-  const marks = [...compare("remote"), ...compare("commit"), ...compare("checkout")]
-  const isSameRepository = marks.length === 0 ? !compare("package").includes(false) : marks.includes(true)
-  return isSameRepository && live.path === next.path
+  // Build machines reuse a path, and templates a package name, so these marks count only if no other contradicts them.
+  if (differs("remote") || differs("package")) return false
+  return shares("checkout") || (shares("package") && !differs("commit") && live.packagePath === next.packagePath)
 }
 
 /** An environment may be a project of its own, with the same suffix as its functions. */
@@ -22,10 +24,11 @@ const isMember = (name: string, owner: ProjectNames.Owner, { project }: Source):
   project !== undefined &&
   (owner.name === project || (owner.name.startsWith(`${project}-`) && name.endsWith(owner.name.slice(project.length))))
 
-const describe = ({ package: name, path, project, remote }: Source): string => {
+const describe = ({ package: name, packagePath, path, project, remote }: Source): string => {
+  const within = (directory = ""): string => directory === "" ? "" : `${directory}/ in `
   if (project !== undefined) return `the project ${project}`
-  if (path === undefined) return `the package ${name}`
-  return `${path === "" ? "" : `${path}/ in `}the repository ${remote ?? "of an earlier deploy"}`
+  if (path !== undefined) return `${within(path)}the repository ${remote ?? "of an earlier deploy"}`
+  return name === undefined ? "another directory" : `${within(packagePath)}the package ${name}`
 }
 
 /** Describes the source of the live version, if that is known and is not `next`. */
@@ -38,5 +41,8 @@ export const findOther = ({ name, options: { origins, project } = {} }: Version,
  * any checkout. A deploy from nowhere in particular leaves the source as it is, unless it takes over. */
 export const merge = (live: Source | undefined, next: Source, takesOver: boolean): Source | undefined => {
   if (Object.keys(next).length === 0) return takesOver ? undefined : live
-  return live !== undefined && isSame(live, next) ? { ...live, ...next } : next
+
+  const earlier = live !== undefined && isSame(live, next) ? live : {}
+  const merged = { ...earlier, ...next, ...Struct.pick(earlier, ["checkout"]) }
+  return merged.remote === undefined ? merged : Struct.omit(merged, ["checkout"])
 }

@@ -117,7 +117,13 @@ describe("a project's deploy", () => {
 it.each<[string, Source, Source, boolean]>([
   ["a shallow clone", { path: "", remote: "a", commit: "1" }, { path: "", remote: "a" }, true],
   ["a fork", { path: "", remote: "a", commit: "1" }, { path: "", remote: "b", commit: "1" }, true],
-  ["the first shallow clone after a push", { path: "", commit: "1" }, { path: "", remote: "a" }, true],
+  [
+    "a package's first shallow clone",
+    { path: "", commit: "1", package: "p" },
+    { path: "", remote: "a", package: "p" },
+    true
+  ],
+  ["a repository with nothing to compare", { path: "", commit: "1" }, { path: "", remote: "a" }, false],
   ["an archive of the package", { path: "", remote: "a", package: "p" }, { package: "p" }, true],
   ["another repository", { path: "", commit: "1", package: "p" }, { path: "", commit: "2", package: "p" }, false],
   ["another directory of the repository", { path: "shop", remote: "a" }, { path: "blog", remote: "a" }, false],

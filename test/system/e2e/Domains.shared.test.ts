@@ -15,8 +15,9 @@ const run = async (expected: number, ...args: ReadonlyArray<string>): Promise<st
 }
 
 const write = (name: string, files: Readonly<Record<string, string>>): string => {
-  const directory = Path.join(Fs.mkdtempSync(Path.join(cluster.folder, "app-")), name)
-  Fs.mkdirSync(directory)
+  const directory = Path.join(cluster.folder, "apps", name)
+  Fs.rmSync(directory, { force: true, recursive: true })
+  Fs.mkdirSync(directory, { recursive: true })
   for (const [file, text] of Object.entries(files)) Fs.writeFileSync(Path.join(directory, file), text)
   return directory
 }

@@ -95,7 +95,7 @@ it("keeps the names and the data of an environment that runs as FUNCTION-ENVIRON
   await run("deploy ../users-qa --name users-qa --kv DATA")
   await seed("users-qa")
 
-  expect(await run("deploy --environment qa")).toContain("deployed the project shop-qa")
+  expect(await run("deploy --environment qa --take-over")).toContain("deployed the project shop-qa")
   await node().call("/function/users-qa/again")
   await waitUntil("the copy has run its job", async () => await call("/function/users-qa") === "2")
   expect(await call("/function/users")).toBe("null")
