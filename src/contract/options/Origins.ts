@@ -44,6 +44,8 @@ export const Origins = Schema.Struct({
   flags: Schema.optionalKey(Settings),
   /** A fingerprint of each declared value that a flag overrides. The admin API does not list these. */
   overridden: Schema.optionalKey(Schema.Record(Schema.String, Text).check(Schema.isMaxProperties(512))),
-  build: Schema.optionalKey(Build)
+  build: Schema.optionalKey(Build),
+  /** The variables that `shoal env` has unset, and nothing has set since. A rollback does not bring them back. */
+  unsetEnv: Schema.optionalKey(Settings)
 }).annotate({ identifier: "Origins" })
 export type Origins = typeof Origins.Type

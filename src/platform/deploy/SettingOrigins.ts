@@ -27,6 +27,8 @@ export interface Resolved {
   readonly unclear: ReadonlyArray<string>
 }
 
+const maxUnsetEnv = 64
+
 type Fate = "kept" | "unclear" | "given up"
 
 /** The 32-bit FNV-1a hash. It detects an edit without storing the value, which may be a credential. */
@@ -36,16 +38,20 @@ const fingerprint = (value: unknown): string => {
 }
 
 /** Sorts the lists and omits empty fields, because the record is part of the version's ID. */
-const normalize = ({ build = {}, file = [], flags = [], overridden = {}, source }: Origins): Origins => {
+const normalize = ({ build = {}, file = [], flags = [], overridden = {}, source, unsetEnv = [] }: Origins): Origins => {
   const overrides = Record.filter(overridden, (_, name) => flags.includes(name))
   return {
     ...source && { source },
     ...file.length > 0 && { file: [...new Set(file)].sort() },
     ...flags.length > 0 && { flags: [...new Set(flags)].sort() },
     ...!Record.isEmptyRecord(overrides) && { overridden: overrides },
-    ...Object.keys(build).length > 0 && { build }
+    ...Object.keys(build).length > 0 && { build },
+    ...unsetEnv.length > 0 && { unsetEnv: [...new Set(unsetEnv)].slice(-maxUnsetEnv).sort() }
   }
 }
+
+const stillUnset = (variables: ReadonlyArray<string> | undefined, settings: Flat): ReadonlyArray<string> =>
+  variables?.filter((variable) => !settings.has(FlatSettings.ofVariable(variable))) ?? []
 
 const keptVariablesOf = (version: Settings | undefined): ReadonlyArray<string> =>
   version?.options?.keptEnv?.map(FlatSettings.ofVariable) ?? []
@@ -107,10 +113,11 @@ export const resolve = (live: Manifest.Manifest | undefined, request: Request): 
   const kept = withoutOrphans(chosen, before, sent).toSorted()
   const removed = [...before.keys()].filter((name) => !sent.has(name) && !kept.includes(name)).sort()
   const settings = FlatSettings.assign(request, kept.map((name) => [name, before.get(name)]))
+  const unsetEnv = stillUnset(live?.options?.origins?.unsetEnv, sent)
   if (declared === undefined) {
     const isUnchanged = (name: string): boolean =>
       !sent.has(name) || flags.includes(name) || FlatSettings.isEqual(sent.get(name), before.get(name))
-    return { settings, origins: normalize({ ...old, file: file.filter(isUnchanged) }), kept, removed, unclear }
+    return { settings, origins: normalize({ ...old, file: file.filter(isUnchanged), unsetEnv }), kept, removed, unclear }
   }
 
   // `shoal env` hides a variable's other value, and must not change its record.
@@ -119,17 +126,18 @@ export const resolve = (live: Manifest.Manifest | undefined, request: Request): 
     file: [...declared.keys()],
     flags: [...[...sent.keys()].filter(isFlag), ...kept, ...hidden],
     overridden: Object.fromEntries([...declared].map(([name, value]) => [name, fingerprint(value)])),
+    unsetEnv,
     ...declaration?.build && { build: declaration.build }
   })
   return { settings, origins, kept, removed, unclear: unclear.toSorted() }
 }
 
-/** Records the settings that an update has changed as if flags had set them. `named` lists the limits that it sets, and
- * `reset` the settings that it resets. */
+/** Records the settings that an update has changed as if flags had set them. `named` lists the limits that it sets,
+ * `reset` the settings that it resets, and `unsetEnv` the variables that it unsets for `shoal env`. */
 export const afterUpdate = (
   live: Manifest.Manifest,
   updated: Settings,
-  { named, reset }: Readonly<Record<"named" | "reset", ReadonlyArray<string>>>
+  { named, reset, unsetEnv }: Readonly<Record<"named" | "reset" | "unsetEnv", ReadonlyArray<string>>>
 ): Origins => {
   const old = live.options?.origins ?? {}
   const flags = (old.flags ?? []).filter((name) => !reset.includes(name))
@@ -142,6 +150,7 @@ export const afterUpdate = (
   const replaced = changed.filter((name) => before.has(name) && !flags.includes(name))
   return normalize({
     ...old,
+    unsetEnv: stillUnset([...old.unsetEnv ?? [], ...unsetEnv], after),
     flags: [...flags.filter((name) => after.has(name)), ...changed],
     overridden: {
       ...old.overridden,

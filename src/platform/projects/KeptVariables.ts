@@ -8,11 +8,11 @@ import * as Description from "./Description.ts"
 
 type Version = Manifest.Manifest
 
-/** Whether two entries are the same version, apart from the variables of `shoal env`. */
-export const isSameApart = (one: Description.Entry | undefined, other: Description.Entry | undefined): boolean => {
-  if (one?.version === other?.version) return true
-  if (one?.manifest === undefined || other?.manifest === undefined) return false
-  return EnvVariables.isSameApart(one.manifest, other.manifest)
+/** Whether `live` is the same version as an earlier entry, apart from the variables of `shoal env`. */
+export const isSameApart = (live: Description.Entry | undefined, earlier: Description.Entry | undefined): boolean => {
+  if (live?.version === earlier?.version) return true
+  if (live?.manifest === undefined || earlier?.manifest === undefined) return false
+  return EnvVariables.isSameApart(live.manifest, earlier.manifest)
 }
 
 /** Describes `live` as if `shoal env` had not run since `recorded`, for the functions that have no other change. */

@@ -52,7 +52,7 @@ const resolve = Effect.fnUntraced(function*(record: Record, revision: Descriptio
   const catalog = yield* Catalog
   const known = Map.groupBy(yield* ProjectHistory.versions(record), ({ name }): string => name)
   const isKnown = (live: Manifest.Manifest): boolean =>
-    (known.get(live.name) ?? []).some((version) => KeptVariables.isSameApart(entryOf(version), entryOf(live)))
+    (known.get(live.name) ?? []).some((version) => KeptVariables.isSameApart(entryOf(live), entryOf(version)))
 
   const functions = new Map<string, Description.Entry>()
   const obstacles = new Map<string, string>()

@@ -39,7 +39,9 @@ export const announce = (record: Record, { changes, target }: Plan): string => {
 const warnOfVariables = ({ after, before }: Plan): ReadonlyArray<string> =>
   Description.versionsIn(after).flatMap((next) => {
     const live = before.functions.get(next.name)?.manifest
-    const undone = live === undefined ? [] : EnvVariables.differences(live, next)
+    const present = { ...live?.env, ...live?.options?.secrets, ...next.env, ...next.options?.secrets }
+    const changed = live === undefined ? [] : EnvVariables.differences(live, next)
+    const undone = changed.filter((name) => Object.hasOwn(present, name))
     return undone.length === 0 ? [] : [
       `${next.name}: the rollback also undoes \`shoal env\` for ${abridge(undone, maxNames)}. ` +
       "--keep-env prevents that"

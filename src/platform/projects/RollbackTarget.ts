@@ -40,7 +40,7 @@ const scopeOf = Effect.fnUntraced(function*(record: Record, pages: ReadonlyArray
 
   const before = Description.undo(Description.empty, log)
   const isChanged = (name: string): boolean =>
-    result === undefined || !KeptVariables.isSameApart(before.functions.get(name), result.functions.get(name))
+    result === undefined || !KeptVariables.isSameApart(result.functions.get(name), before.functions.get(name))
   const functions = new Set(log.map(({ name }): string => name).filter(isChanged))
   const domains = new Set(log.flatMap((entry) => entry.domains.map(({ domain }) => domain)))
   return { pages, functions, domains, result } satisfies Scope

@@ -23,12 +23,20 @@ interface Version {
   /** What the file said at the latest deploy, without the settings that were removed since. */
   readonly file: Values
   readonly flags: Values
+  /** The variables that `shoal env` has unset, and nothing has set since. */
+  readonly unset: ReadonlyArray<Setting>
 }
 
 const valuesOf = ({ file, flags }: Version): Values => ({ ...file, ...flags })
 
 const pickBy = (values: Values, isWanted: (name: Setting) => boolean): Values =>
   Object.fromEntries(settings.filter((name) => name in values && isWanted(name)).map((name) => [name, values[name]]))
+
+const withUnset = (version: Version, names: ReadonlyArray<Setting>): Version => {
+  const stays = (name: Setting): boolean => !names.includes(name)
+  const { file, flags, unset } = version
+  return { ...version, file: pickBy(file, stays), flags: pickBy(flags, stays), unset: [...unset, ...names] }
+}
 
 const toRequest = ({ A, attempts, B, memoryMb }: Values) => ({
   env: { A: A?.toString(), B: B?.toString() },
@@ -39,7 +47,16 @@ const toRequest = ({ A, attempts, B, memoryMb }: Values) => ({
 const pathOf = (name: Setting): string =>
   ({ A: "env.A", B: "env.B", memoryMb: "memoryMb", attempts: "jobs.attempts" })[name]
 
-export const commands = { deploy: 10, edit: 8, update: 4, setEnv: 3, dropFile: 1, addDomain: 1, rollback: 4 }
+export const commands = {
+  deploy: 10,
+  edit: 8,
+  update: 4,
+  setEnv: 3,
+  unsetEnv: 3,
+  dropFile: 1,
+  addDomain: 1,
+  rollback: 4
+}
 
 export class FunctionHistory {
   readonly world = ProjectWorld.make()
@@ -80,7 +97,8 @@ export class FunctionHistory {
   }
 
   become(version: Version) {
-    this.stack.push([version, this.writes++])
+    const unset = version.unset.filter((name) => !(name in valuesOf(version)))
+    this.stack.push([{ ...version, unset }, this.writes++])
   }
 
   edit() {
@@ -120,7 +138,13 @@ export class FunctionHistory {
     const earlier = flags.replace ? {} : live?.flags ?? {}
     const kept = pickBy(earlier, (name) => !(name in file) || file[name] === live?.file[name])
     const all = { ...kept, ...given }
-    const next: Version = { code, source: remote, file, flags: pickBy(all, (name) => all[name] !== file[name]) }
+    const next: Version = {
+      code,
+      source: remote,
+      file,
+      flags: pickBy(all, (name) => all[name] !== file[name]),
+      unset: live?.unset ?? []
+    }
     for (const name of settings) {
       if (name in kept && !(name in given)) this.outcomes.push(name in file ? "flag beat file" : "flag stayed")
       if (name in earlier && !(name in kept)) this.outcomes.push("edit beat flag")
@@ -163,6 +187,16 @@ export class FunctionHistory {
     this.become(this.live)
   }
 
+  /** Unsets a variable that came from the file, a flag or an update. */
+  unsetEnv() {
+    const { live } = this
+    const name = this.pick(["A", "B"] as const)
+    if (live === undefined || !(name in valuesOf(live))) return
+
+    expect(this.world.setEnv("api", { [name]: undefined }).status).toBe(200)
+    this.become(withUnset(live, [name]))
+  }
+
   /** The dashboard sends only code, once the user has agreed to replace the function. */
   dropFile() {
     const { live } = this
@@ -188,7 +222,7 @@ export class FunctionHistory {
 
     const behaviorOf = (version: Version) =>
       JSON.stringify([version.code, settings.map((name) => valuesOf(version)[name])])
-    const at = this.stack.findLastIndex(([version]) => behaviorOf(version) !== behaviorOf(live))
+    const at = this.stack.findLastIndex(([version]) => behaviorOf(withUnset(version, live.unset)) !== behaviorOf(live))
     const [target, written] = this.stack[at] ?? []
     // Only ten versions are sure to be retained.
     if (written !== undefined && this.writes - written > 9) return
@@ -197,8 +231,9 @@ export class FunctionHistory {
     if (target === undefined) return expect(body).toMatchObject({ reason: "no-version" })
 
     if (at < this.stack.length - 2) this.outcomes.push("rolled back past shoal env")
+    if (live.unset.some((name) => name in valuesOf(target))) this.outcomes.push("stayed unset")
     this.stack.length = at + 1
-    this.become(target)
+    this.become(withUnset(target, live.unset))
   }
 
   check() {

@@ -323,6 +323,7 @@ it("keeps and removes a single function's settings as the guide describes, which
     "flag stayed",
     "function-taken",
     "left the file",
-    "rolled back past shoal env"
+    "rolled back past shoal env",
+    "stayed unset"
   ])
 })

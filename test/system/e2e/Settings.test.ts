@@ -58,6 +58,16 @@ describe("settings", () => {
     ])
   })
 
+  it("rolls back past `shoal env unset`, and leaves a deploy's secret unset", async () => {
+    Project.write(folder("leak"), { "index.js": handler })
+    await run("deploy", folder("leak"), "--secret", "DB", "--env", "OWN=1")
+    Project.write(folder("leak"), { "index.js": `export default () => new Response("bad")` })
+    assert.include((await run("deploy", folder("leak"))).stdout, "env.DB")
+    await run("env", "unset", "leak", "DB")
+    await run("rollback", "leak")
+    assert.strictEqual(await get("leak"), ",,1")
+  })
+
   const flags = [
     ...`--domain shop.test --secret DB --env LEVEL=info --health / --memory 300 --job-attempts 2`.split(" "),
     "--schedule=0 3 * * *",
