@@ -203,7 +203,7 @@ const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Se
   const { options } = request
   const nextRuns = options?.schedules && (yield* tolerate(withSchedules((_) => _.prepare(options))))
   const beginRollout = yield* prepareRollout(request)
-  const domains = yield* DomainDeploy.prepare(request)
+  const domains = yield* DomainDeploy.prepare(request, { isCanary: beginRollout !== undefined })
   const alias = beginRollout === undefined ? request.alias ?? Manifest.live : RolloutRecord.alias
   const env = isEmbedded || domains.all.length === 0 ? request.env : yield* DeployEnvironment.withDefaults(request)
   if (!isEmbedded && request.declared === undefined && request.keep !== true && kept.length > 0) {

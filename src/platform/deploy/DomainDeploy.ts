@@ -75,8 +75,9 @@ const findDropped = Effect.fnUntraced(function*(request: Request, isRequested: (
   return keep === true ? [] : yield* OriginDeploy.refuseUnclear(name, dropped)
 })
 
-/** Checks a deploy's domains before anything changes. Run `detach` before the version is published, and `commit` after. */
-export const prepare = Effect.fnUntraced(function*(deploy: Request) {
+/** Checks a deploy's domains before anything changes. Run `detach` before the version is published, and `commit` after.
+ * A canary detaches nothing, because the live version keeps serving, and stays if the rollout is aborted. */
+export const prepare = Effect.fnUntraced(function*(deploy: Request, { isCanary }: { readonly isCanary: boolean }) {
   const { declared, donors, grant, name } = deploy
   const domains = yield* parseAll(deploy.domains ?? [])
   const listed = declared && (yield* parseAll(declared.domains ?? domains))
@@ -84,13 +85,17 @@ export const prepare = Effect.fnUntraced(function*(deploy: Request) {
   yield* authorize(grant, request)
   yield* Effect.catchTag(Domains.check(request), "DomainTaken", conflict(name, ", so nothing was deployed"))
 
-  const dropped = yield* findDropped(deploy, (domain) => domains.includes(domain))
+  const unlisted = yield* findDropped(deploy, (domain) => domains.includes(domain))
+  const dropped = isCanary ? [] : unlisted
+  const postponed = (isCanary ? unlisted : []).map((domain) =>
+    `${domain} stays attached until the next deploy without a canary, or \`shoal domains remove '${domain}'\``
+  )
   const all = [...new Set([...domains, ...(yield* Domains.byFunction).get(name) ?? []])]
     .filter((domain) => !dropped.includes(domain))
   return {
     all,
     dropped,
-    warnings: yield* AdminDomain.warnings(name, domains),
+    warnings: [...yield* AdminDomain.warnings(name, domains), ...postponed],
     detach: dropped.length === 0
       ? Effect.void
       : Effect.asVoid(Domains.remove((each) => each.function === name && dropped.includes(each.domain))),
