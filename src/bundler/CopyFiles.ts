@@ -9,7 +9,7 @@ export interface CopyFiles {
   readonly foreign: ReadonlyArray<string>
   /** The files, directories and globs that the copy's own settings list. */
   readonly own: ReadonlyArray<string>
-  /** Set for `shoal dev`, which may use the developer's other credentials. */
+  /** Set for `shoal dev` without an environment, which may use the developer's other credentials. */
   readonly isLocal: boolean
 }
 

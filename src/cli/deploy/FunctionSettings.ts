@@ -222,7 +222,7 @@ export const read = Effect.fn("FunctionSettings.read")(
         disposable: found.disposable,
         excluded,
         envFiles: allEnvFiles,
-        copy: isCopy ? { foreign: foreignFiles, own: [...applied, ...ownFiles], isLocal } : undefined,
+        copy: isCopy ? { foreign: foreignFiles, own: [...applied, ...ownFiles], isLocal: !environment } : undefined,
         neighbors,
         staticDirectory,
         visibility: visibilityOf(found)
