@@ -1,6 +1,7 @@
 /** Chooses the revision that a rollback returns to, and the part of the project that it may change. */
 import * as Effect from "effect/Effect"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as Values from "../stored/Values.ts"
 import * as Description from "./Description.ts"
@@ -46,6 +47,17 @@ const scopeOf = Effect.fnUntraced(function*(record: Record, pages: ReadonlyArray
   return { pages, functions, domains, result } satisfies Scope
 })
 
+/** A first deploy may have replaced functions that were restored from a backup, or deployed on their own. */
+const describeUndoing = Effect.fnUntraced(function*(record: Record, { functions, pages }: Scope) {
+  const before = Description.undo(Description.empty, yield* ProjectPages.read(record, pages))
+  const replaced = [...functions].filter((name) => before.functions.has(name))
+  const effects = [
+    ...replaced.length > 0 ? [`return to the earlier code of ${abridge(replaced, 10)}`] : [],
+    ...replaced.length < functions.size ? ["remove the functions that it added"] : []
+  ]
+  return effects.map((effect) => `, and ${effect}`).join("")
+})
+
 const undoLatestDeploy = Effect.fnUntraced(function*(record: Record) {
   for (const step of ProjectRecord.lineage(record).toReversed()) {
     if (step.cause === "manual") continue
@@ -55,10 +67,8 @@ const undoLatestDeploy = Effect.fnUntraced(function*(record: Record) {
     const revision = ProjectRecord.parentOf(record, step)
     const wasFirst = revision === 0 || ProjectRecord.isRemoval(record, revision)
     if (wasFirst && !step.isRemoval) {
-      return yield* reject(
-        record,
-        `is at its first deploy: to undo that too, and remove the functions that it added, pass --to ${revision}`
-      )
+      const effects = yield* describeUndoing(record, scope)
+      return yield* reject(record, `is at its first deploy: to undo that too${effects}, pass --to ${revision}`)
     }
     return { revision, scope } satisfies Target
   }

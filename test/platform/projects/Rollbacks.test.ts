@@ -284,3 +284,14 @@ describe("a removed project", () => {
     expect(world.state()).toEqual({ cart: "new" })
   })
 })
+
+it("says what undoing the first deploy would do", () => {
+  const advise = (existing: ReadonlyArray<string>): string => {
+    const world = ProjectWorld.make()
+    for (const name of existing) world.deployAlone(name, "restored")
+    world.deploy({ cart: "new" })
+    return JSON.stringify(world.rollback().body)
+  }
+  expect(advise([])).toContain("too, and remove the functions that it added, pass --to 0")
+  expect(advise(["cart"])).toContain("too, and return to the earlier code of cart, pass --to 0")
+})
