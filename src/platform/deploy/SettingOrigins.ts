@@ -20,7 +20,7 @@ export interface Request extends Settings {
 export interface Resolved {
   readonly settings: Settings
   readonly origins: Origins
-  /** The settings that have the live version's value instead of the request's. */
+  /** The settings that keep the live version's value, although neither the files nor this deploy's flags have it. */
   readonly kept: ReadonlyArray<string>
   readonly removed: ReadonlyArray<string>
   /** The omitted settings that may be from a flag or from the file. The deploy must stop if there are any. */
@@ -117,7 +117,13 @@ export const resolve = (live: Manifest.Manifest | undefined, request: Request): 
   if (declared === undefined) {
     const isUnchanged = (name: string): boolean =>
       !sent.has(name) || flags.includes(name) || FlatSettings.isEqual(sent.get(name), before.get(name))
-    return { settings, origins: normalize({ ...old, file: file.filter(isUnchanged), unsetEnv }), kept, removed, unclear }
+    return {
+      settings,
+      origins: normalize({ ...old, file: file.filter(isUnchanged), unsetEnv }),
+      kept,
+      removed,
+      unclear
+    }
   }
 
   // `shoal env` hides a variable's other value, and must not change its record.
@@ -129,7 +135,13 @@ export const resolve = (live: Manifest.Manifest | undefined, request: Request): 
     unsetEnv,
     ...declaration?.build && { build: declaration.build }
   })
-  return { settings, origins, kept, removed, unclear: unclear.toSorted() }
+
+  // The CLI sends the earlier flags that it needs for bundling along with its own.
+  const resent = [...sent.keys()].filter((name) =>
+    isFlag(name) && !named.includes(name) && (keep === true || flags.includes(name)) &&
+    FlatSettings.isEqual(sent.get(name), before.get(name))
+  )
+  return { settings, origins, kept: [...kept, ...resent].sort(), removed, unclear: unclear.toSorted() }
 }
 
 /** Records the settings that an update has changed as if flags had set them. `named` lists the limits that it sets,

@@ -90,6 +90,8 @@ describe("settings", () => {
       kept.stderr
     )
     assert.include(kept.stderr, "migrated")
+    assert.includeMembers(JSON.parse(kept.stdout).kept, ["env.DB", "memoryMb", "schedules"])
+    assert.notMatch((await run("deploy", folder("shop"), ...flags)).stdout, /kept from.*(?:memoryMb|schedules)/)
     const plan = JSON.parse(
       (await run("deploy", folder("shop"), "--keep", "--scale", "worker=2", "--dry-run", "--json")).stdout
     )
