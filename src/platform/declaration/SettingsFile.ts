@@ -175,6 +175,7 @@ export const select = (
   throw errorAt(
     source,
     at("blocked"),
-    `blocks this deploy: ${blocked}. Once that is resolved or does not matter, remove "blocked"`
+    `blocks this deploy: ${blocked}. ` +
+      `Check access in a handler, or list the protected files under "private". Then remove "blocked"`
   )
 }
