@@ -6,6 +6,7 @@ import * as TextFile from "../../os/text/TextFile.ts"
 import * as ConfigText from "../ConfigText.ts"
 import { fileError, listPaths } from "../Diagnostic.ts"
 import * as FileTree from "../FileTree.ts"
+import * as FirebaseIgnore from "./FirebaseIgnore.ts"
 import * as Htaccess from "./Htaccess.ts"
 import * as PublicTree from "./PublicTree.ts"
 import * as ServerConfig from "./ServerConfig.ts"
@@ -73,7 +74,14 @@ export const check = (candidates: PublicTree.PublicTree, { paths, project, runni
   const isAccepted = (file: string): boolean =>
     isPrivate(file) || tree.isExcluded(file) || isNamed(FileTree.relativeTo(output, file)) ||
     running.some((module) => FileTree.isInside(file, module))
-  const found = [...new Set([...findIn(output, paths), ...findIn(project, paths), ...findHtaccess(output, paths)])]
+  const found = [
+    ...new Set([
+      ...findIn(output, paths),
+      ...findIn(project, paths),
+      ...findHtaccess(output, paths),
+      ...FirebaseIgnore.findRedirects(output, paths)
+    ])
+  ]
     .filter((file) => !isAccepted(file))
   if (found.length === 0 || paths.length === 0) return
 
@@ -83,7 +91,8 @@ export const check = (candidates: PublicTree.PublicTree, { paths, project, runni
   throw fileError(
     output,
     `would be public without the access checks that may be in ${listPaths(lost)}, which Shoal does not apply to ` +
-      `static files. Serve the pages from a handler that makes the check; \`shoal init\` sets that up for Cloudflare. ` +
+      `static files. List the pages under "private", or serve them from a handler that makes the check; ` +
+      `\`shoal init\` sets that up for Cloudflare. ` +
       `To publish them without it, add "private": ${JSON.stringify(lost.map(ruleFor))} to ${destination}`
   )
 }

@@ -1,5 +1,5 @@
-/** Extends a forced redirect to every URL of the file that it hides, so that `/staff /login 302!` also covers
- * `/staff.html`. A redirect that leads back to its file only picks the canonical URL, and is left alone. PURE. */
+/** Extends a forced redirect or rewrite to every URL of the file that it hides, so that `/staff /login 302!` also covers
+ * `/staff.html`. A rule that leads back to its file only picks the canonical URL, and is left alone. PURE. */
 import * as SiteIndex from "../../contract/SiteIndex.ts"
 import * as SiteRedirects from "../../contract/SiteRedirects.ts"
 
@@ -36,7 +36,17 @@ const follow = (site: SiteIndex.Site, target: string, hops = 0): SiteIndex.Resol
   return found._tag === "Redirect" && hops < maxHops ? follow(site, found.target, hops + 1) : found
 }
 
-/** Finds a redirect that leads away from a file which another URL still serves. */
+/** Finds a forced rewrite that answers one of a file's URLs with another file or a handler. */
+const findRewrite = ({ files, isRouted, settings }: Site, urls: ReadonlyArray<string>) =>
+  urls.flatMap((url) => {
+    const targets = (settings?.redirects.match(url) ?? []).filter(([rule]) => rule.isForced && rule.status === 200)
+      .map(([rule, captures]) => SiteRedirects.targetOf(rule, captures, SiteIndex.encodePath(url)))
+    const fileAt = (target: string): string | undefined => SiteIndex.find(files, SiteIndex.pathOf(target))
+    const target = targets.find((each) => fileAt(each) !== undefined || isRouted(each.replace(/\?.*/, "")))
+    return target === undefined || urls.includes(fileAt(target) ?? "") ? [] : [{ status: 200, target }]
+  }).at(0)
+
+/** Finds a rule that leads away from a file which another URL still serves. */
 const divert = (site: Site, file: string): ReadonlyArray<Diversion> => {
   const urls = SiteIndex.urlsOf(file)
   const leadsAway = (target: string): boolean => {
@@ -49,7 +59,7 @@ const divert = (site: Site, file: string): ReadonlyArray<Diversion> => {
   }
 
   const redirect = urls.map((url) => visit(site, url)).filter((found) => found._tag === "Redirect")
-    .find(({ target }) => leadsAway(target))
+    .find(({ target }) => leadsAway(target)) ?? findRewrite(site, urls)
   if (redirect === undefined) return []
 
   const { status, target } = redirect
@@ -57,16 +67,15 @@ const divert = (site: Site, file: string): ReadonlyArray<Diversion> => {
   return open.length === 0 ? [] : [{ file, target, lines: open.map((url) => `${url} ${target} ${status}!`) }]
 }
 
+/** The new lines come first, because the router stops at an earlier rule that is not forced. */
 const extend = (texts: SiteIndex.SettingsFile, diversions: ReadonlyArray<Diversion>): SiteIndex.SettingsFile => ({
   ...texts,
-  redirects: [texts.redirects, ...diversions.flatMap(({ lines }) => lines)].join("\n")
+  redirects: [...diversions.flatMap(({ lines }) => lines), texts.redirects].join("\n")
 })
 
 export const find = (site: Site): Aliases => {
   const { files, settings, texts } = site
-  const hasForced = settings?.redirects.rules.some(({ isForced, status }) =>
-    isForced && SiteRedirects.isRedirect(status)
-  )
+  const hasForced = settings?.redirects.rules.some(({ isForced, status }) => isForced && status < 400)
   const diversions = hasForced === true ? [...files].flatMap((file) => divert(site, file)) : []
   if (diversions.length === 0) return { texts, uncovered: new Set() }
 

@@ -10,6 +10,7 @@ import * as AssetPack from "../AssetPack.ts"
 import { displayPath, fileError, listPaths } from "../Diagnostic.ts"
 import * as PackedFile from "../PackedFile.ts"
 import * as Routing from "../Routing.ts"
+import * as ForcedRules from "./ForcedRules.ts"
 import type { PublicTree } from "./PublicTree.ts"
 import * as RedirectAliases from "./RedirectAliases.ts"
 
@@ -179,6 +180,27 @@ const chooseSyntax = (plain: SiteIndex.SettingsFile, files: SiteIndex.Files, isR
   }
 }
 
+/** Throws if a forced rule that Shoal ignores would hide one of the `paths`. */
+const refuseIgnored = (
+  { output, paths }: Pick<Content, "output" | "paths">,
+  lines: ReadonlyArray<readonly [line: number, text: string]>,
+  locate: (line: number) => readonly [file: string, place: string]
+): void => {
+  const rules = lines.flatMap(([line, text]) => {
+    const rule = ForcedRules.fromLine(text)
+    return rule === undefined ? [] : [{ ...rule, line }]
+  })
+  for (const [{ line }, hidden] of ForcedRules.findHidden(rules, paths)) {
+    const [file, place] = locate(line)
+    throw fileError(
+      file,
+      `has a rule ${place} that Shoal cannot apply, and that keeps these files from being served: ` +
+        `${listPaths(hidden.map((path) => Path.join(output, path)))}. List them under "private" in function.json. ` +
+        `To make them public, remove the rule`
+    )
+  }
+}
+
 /** Combines and checks a site's rules. `hidden` holds the files that must not be published. */
 export const checkRules = ({ isRouted, output, own, paths }: Content, { directory, rules }: Declared) => {
   const added = { redirects: rules.redirects ?? [], headers: Routing.headerLines(rules) }
@@ -225,6 +247,11 @@ export const checkRules = ({ isRouted, output, own, paths }: Content, { director
     isPartlyRefused({ files, settings })
   ]
   const hidden = new Set(paths.filter((path) => tests.some((isProtected) => isProtected(path))))
+  refuseIgnored(
+    { output, paths: paths.filter((path) => !hidden.has(path)) },
+    SitePattern.linesOf(texts.redirects).filter(([line]) => ignored.has(line)),
+    locate
+  )
   if (hidden.size > 0) {
     const where = added.redirects.length === 0 ? ` in ${displayPath(redirectsFile)}` : ""
     notices.push(

@@ -11,6 +11,7 @@ import * as Packages from "../../bundler/Packages.ts"
 import * as Platforms from "../../bundler/Platforms.ts"
 import * as Routing from "../../bundler/Routing.ts"
 import * as SettingsHint from "../../bundler/site/SettingsHint.ts"
+import * as Publication from "../../contract/Publication.ts"
 import { quote } from "../../contract/Scripts.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import { CommandError } from "../Failure.ts"
@@ -31,20 +32,37 @@ const projectOf = ({ options, path }: Source, { runtime }: Losses.Deploy["bundle
   return site === undefined ? own : Frameworks.ownerOf(site)
 }
 
+/** Returns the shortest list of rules for `private` that withholds `hidden`, unless that would leave nothing. */
+const rulesFor = (home: string, hidden: ReadonlyArray<string>, { plan }: Losses.Deploy["bundled"]) => {
+  if (plan?.public === undefined) return []
+
+  const output = Fs.realpathSync(plan.public.directory)
+  const paths = new Set(hidden.map((file) => FileTree.relativeTo(output, file)))
+  const needed = new Set(plan.public.files.filter((path) => !paths.has(path)).flatMap(Publication.ancestorsOf))
+  const roots = [...paths].flatMap((path) => Publication.ancestorsOf(path).find((each) => !needed.has(each)) ?? [])
+  return [...new Set(needed.size === 0 ? [] : roots)]
+    .map((path) => Publication.ruleFor(FileTree.relativeTo(home, Path.join(output, path))))
+}
+
 const describe = (
-  project: string,
-  destination: string,
+  { bundled, project }: Losses.Deploy,
+  { destination, home }: SettingsHint.SettingsHint,
   { id, marker }: Platforms.Found,
-  reasons: ReadonlyArray<string>
+  { hidden, isTranslatable, reasons }: Losses.Losses
 ): string => {
-  const directory = quote(displayPath(project))
-  const waiver = id === "google"
-    ? ""
-    : ` To deploy without them, add "!${marker}" to "files" in ${destination}.`
+  const rules = bundled.runtime === "static" ? rulesFor(home, hidden, bundled) : []
+  const byHand =
+    `Shoal cannot apply them, so check access in a handler, or list the protected files under "private", ` +
+    "and then deploy without them."
+  const remedies = [
+    isTranslatable ? `To carry them over, run \`shoal init --force ${quote(displayPath(project))}\`.` : byHand,
+    ...rules.length === 0 ? [] : [`To withhold the files, add "private": ${JSON.stringify(rules)} to ${destination}.`],
+    ...id === "google" ? [] : [`To deploy without these settings, add "!${marker}" to "files" in ${destination}.`]
+  ]
   return [
     `this deploy would lose settings in ${displayPath(Path.join(project, marker))}:`,
     ...reasons.slice(0, maxReasons).map((reason) => `  ${reason}`),
-    `To carry them over, run \`shoal init --force ${directory}\`.${waiver}`
+    remedies.join(" ")
   ].join("\n")
 }
 
@@ -60,17 +78,17 @@ const find = (source: Source, bundled: Losses.Deploy["bundled"]): Promise<Readon
 
   const isFile = options.directory === undefined && FileTree.isFile(path)
   const deploy = { project, bundled, variables, isFile, options: { ...options, excluded: excluded ?? [] } }
-  const destination = bundled.runtime === "static"
-    ? SettingsHint.make({ directory: Fs.realpathSync(options.directory ?? path), owner: project }).destination
-    : `${displayPath(Path.join(project, "function.json"))}, and deploy that directory`
+  const hint = bundled.runtime === "static"
+    ? SettingsHint.make({ directory: Fs.realpathSync(options.directory ?? path), owner: project })
+    : { home: project, destination: `${displayPath(Path.join(project, "function.json"))}, and deploy that directory` }
   return import("../init/Losses.ts")
-    .then((Losses) => Promise.all(platforms.map((platform) => Losses.find(deploy, platform))))
-    .then((losses) =>
-      platforms.flatMap((platform, at) => {
-        const reasons = losses[at] ?? []
-        return reasons.length === 0 ? [] : describe(project, destination, platform, reasons)
-      })
+    .then((Losses) =>
+      Promise.all(platforms.map((platform) =>
+        Losses.find(deploy, platform)
+          .then((losses) => losses.reasons.length === 0 ? [] : [describe(deploy, hint, platform, losses)])
+      ))
     )
+    .then((problems) => problems.flat())
 }
 
 /** A project that declares its handlers has made its own translation. */

@@ -8,6 +8,7 @@ import * as Path from "node:path"
 import * as Entry from "../../bundler/Entry.ts"
 import * as FileTree from "../../bundler/FileTree.ts"
 import * as Routing from "../../bundler/Routing.ts"
+import * as ForcedRules from "../../bundler/site/ForcedRules.ts"
 import * as Site from "../../bundler/site/Site.ts"
 import * as Manifest from "../../contract/Manifest.ts"
 import * as SiteHeaders from "../../contract/SiteHeaders.ts"
@@ -20,6 +21,14 @@ import { Variables } from "./Variables.ts"
 
 /** A file or a setting that a note is about. */
 export type Source = Setting | string
+
+/** One of the platform's rules that apply before its files. */
+export interface Forced extends ForcedRules.Rule {
+  /** A clause that names the rule. */
+  readonly reason: string
+  /** The rule's translation, if it has one. */
+  readonly line?: string
+}
 
 const nameOf = (source: Source): string => source instanceof Setting ? source.source : source
 
@@ -52,6 +61,8 @@ export class Draft {
   readonly notes: Array<Note> = []
   readonly variables = new Variables()
   readonly redirects: Array<string> = []
+  /** In the platform's order, whether or not they are translated. */
+  readonly forced: Array<Forced> = []
   readonly headers = new Map<string, Record<string, string>>()
   readonly schedules: Array<{ readonly cron: string; readonly path: string }> = []
   /** Paths and globs to leave out of the deploy. */
@@ -176,6 +187,12 @@ export class Draft {
     if (!this.blockers.includes(reason)) this.blockers.push(reason)
   }
 
+  /** Like `block`, for a check that covers only some paths. A site that has no public file there loses nothing. */
+  restrict(rule: ForcedRules.Rule, reason: string, ...causes: ReadonlyArray<Setting>): undefined {
+    this.forced.push({ ...rule, target: undefined, reason })
+    this.block(reason, ...causes)
+  }
+
   /** Returns whether the cron expression is supported. */
   checkCron(source: Source, cron: string): boolean {
     const parsed = ScheduleCheck.parseAll([{ cron }])
@@ -231,17 +248,30 @@ export class Draft {
 
   redirect(source: Source, line: string): void {
     const [problem] = /[\r\n]/.test(line) ? [{ message: "it has a line break" }] : SiteRedirects.parse(line).problems
-    if (problem === undefined) this.redirects.push(line)
-    else if (SiteRedirects.protectedBy(line) === undefined) {
-      this.note("broken", source, `"${line}" is left out: ${problem.message}`)
-    } else this.block(`the rule "${line}" in ${nameOf(source)} restricts access, and is not supported`)
+    const rule = ForcedRules.fromLine(line)
+    const isRefusal = SiteRedirects.protectedBy(line) !== undefined
+    if (problem === undefined) {
+      const reason = `the rule "${line}" ${isRefusal ? "refuses requests" : "hides files"}`
+      if (rule !== undefined) this.forced.push({ ...rule, line, reason })
+      return void this.redirects.push(line)
+    }
+
+    const subject = `the rule "${line}" in ${nameOf(source)}`
+    if (isRefusal) {
+      return this.restrict(rule ?? { source: ForcedRules.anyPath }, `${subject} restricts access, and is not supported`)
+    }
+    if (rule !== undefined) this.forced.push({ ...rule, reason: `${subject} hides files, and is not supported` })
+    this.note("broken", source, `"${line}" is left out: ${problem.message}`)
   }
 
   header(source: Source, path: string, name: string, value: string): void {
     const single = value.replace(/\s*\n\s*/g, " ").trim()
     const [problem] = SiteHeaders.parse(`${path}\n${name}: ${single}`).problems
     if (/^basic-auth$/i.test(name)) {
-      this.block(`${nameOf(source)} protects ${path} with a password, which is not supported`)
+      this.restrict(
+        ForcedRules.fromPath(path),
+        `${nameOf(source)} protects ${path} with a password, which is not supported`
+      )
     } else if (problem !== undefined) this.note("broken", source, `${name} for ${path} is left out: ${problem.message}`)
     else this.headers.set(path, { ...this.headers.get(path), [name]: single })
   }

@@ -4,6 +4,7 @@ import * as Code from "../../bundler/Code.ts"
 import * as FileTree from "../../bundler/FileTree.ts"
 import * as Packages from "../../bundler/Packages.ts"
 import * as Routing from "../../bundler/Routing.ts"
+import * as ForcedRules from "../../bundler/site/ForcedRules.ts"
 import * as SitePattern from "../../contract/SitePattern.ts"
 import * as Access from "./Access.ts"
 import * as Config from "./Config.ts"
@@ -125,7 +126,8 @@ const addRedirect = (draft: Draft, rule: Setting): void => {
   const [from = "", to = "", status = "301"] = ["from", "to", "status"].map((key) => rule.at(key).text())
   const conditions = ["conditions", "query"].flatMap((key) => Config.entries(rule.at(key).use()))
   if (conditions.some(([name]) => /^(?:role|cookie)$/i.test(name))) {
-    return draft.block(`the rule for ${from} in ${file} depends on a role or a cookie, which is not supported`, rule)
+    const reason = `the rule for ${from} in ${file} depends on a role or a cookie, which is not supported`
+    return draft.restrict(ForcedRules.fromPath(from.replace(/^(?!\/|https?:)/, "/")), reason, rule)
   }
   const words = [
     from,

@@ -8,6 +8,7 @@ import * as ConfigProgram from "../../bundler/ConfigProgram.ts"
 import { fileError } from "../../bundler/Diagnostic.ts"
 import * as Frameworks from "../../bundler/Frameworks.ts"
 import * as Platforms from "../../bundler/Platforms.ts"
+import * as ForcedRules from "../../bundler/site/ForcedRules.ts"
 import * as Manifest from "../../contract/Manifest.ts"
 import type { Bundled } from "../Session.ts"
 import type * as Config from "./Config.ts"
@@ -77,6 +78,17 @@ const addProcfile = (draft: Draft): void => {
   }
 }
 
+/** Blocks the deploy if a rule that has no translation hides one of the site's files. */
+const checkForced = (draft: Draft): void => {
+  const { static: site } = draft.fields
+  if (site === undefined || draft.forced.every(({ line }) => line !== undefined)) return
+
+  const paths = draft.glob(`${site}/**`).map((path) => Path.posix.relative(site, path))
+  for (const { line, reason } of ForcedRules.findHidden(draft.forced, paths).keys()) {
+    if (line === undefined) draft.block(reason)
+  }
+}
+
 /** Adds what follows from the handlers' code. `suffix` is added to the names of the draft's secrets. */
 const complete = (
   draft: Draft,
@@ -112,6 +124,7 @@ const complete = (
     reach([draft.path(file)]).some(({ text }) => new RegExp(`\\b${name}\\b`).test(text))
   draft.notes.push(...draft.variables.notes(suffix, reads))
   PlatformLimits.check(draft)
+  checkForced(draft)
   const blocks = draft.blockers.map((reason) => `"blocked" stops every deploy, because ${reason}`)
   draft.notes.unshift(...blocks.map((message): Notes.Note => ({ level: "broken", source: "function.json", message })))
 }

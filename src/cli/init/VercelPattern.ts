@@ -1,6 +1,7 @@
 /** Converts Vercel's path patterns to those of `_redirects`, with the parser that Vercel uses. */
 import * as Result from "effect/Result"
-import { type Key, parse } from "path-to-regexp"
+import { type Key, parse, pathToRegexp } from "path-to-regexp"
+import * as ForcedRules from "../../bundler/site/ForcedRules.ts"
 
 export interface Pattern {
   readonly path: string
@@ -74,4 +75,11 @@ export const convert = (source: string): ReadonlyArray<Pattern> => {
     if (patterns.length > maxPatterns || patterns.some(({ path }) => /\*.*\*/.test(path))) return []
   }
   return patterns.map((each) => ({ ...each, path: each.path || "/" })).filter(({ path }) => path.startsWith("/"))
+}
+
+/** Matches the paths of a `source`, even one that cannot be converted. */
+export const toMatcher = (source: string): ForcedRules.Rule => {
+  const keys: Array<Key> = []
+  const expression = Result.try(() => pathToRegexp(source.replace(/^\/?/, "/"), keys, { delimiter: "/" }))
+  return { source: Result.getOrElse(expression, () => ForcedRules.anyPath), names: keys.map(({ name }) => `${name}`) }
 }

@@ -1,7 +1,8 @@
 /** Translates the redirects, rewrites, headers and routes in `vercel.json`. */
+import * as ForcedRules from "../../bundler/site/ForcedRules.ts"
 import type { Draft } from "./Draft.ts"
 import type { Setting } from "./Setting.ts"
-import { convert, type Pattern } from "./VercelPattern.ts"
+import { convert, type Pattern, toMatcher } from "./VercelPattern.ts"
 
 export const routePathOf = (file: string): string =>
   `/${file}`.replace(/\.\w+$/, "").replace(/\/index$/, "").replace(/\[\[\.\.\.(.+?)\]\]/g, ":$1*")
@@ -36,23 +37,39 @@ const targetOf = (draft: Draft, destination: string, { groups }: Pattern, isRewr
   return all === "" ? own : `${own}?${all}`
 }
 
-/** Returns the patterns of a rule, or leaves the rule out. */
-const readRule = (draft: Draft, rule: Setting, kind: string): ReadonlyArray<Pattern> | undefined => {
+const matcherOf = (rule: Setting): ForcedRules.Rule => {
+  const source = rule.at("source").text()
+  if (source !== undefined) return toMatcher(source)
+  return { source: ForcedRules.fromRegExp(rule.at("src").text()?.replace(/^\^?(?:\\?\/)?/, "/?") ?? ".*") }
+}
+
+/** Returns the patterns of a rule, or leaves the rule out. `forced` is the target of a rule that precedes the files. */
+const readRule = (draft: Draft, rule: Setting, kind: string, forced?: string): ReadonlyArray<Pattern> | undefined => {
   const text = rule.at("source").or(rule.at("src")).text() ?? ""
   const conditions = [rule.at("has"), rule.at("missing")].filter(({ isEmpty }) => !isEmpty).map(({ raw }) => raw)
+  const subject = `the rule for ${text} in ${rule.source}`
+  const leaveOut = (message: string): undefined => {
+    if (forced !== undefined) {
+      const target = /"host"/.test(JSON.stringify(conditions)) ? ForcedRules.withoutOrigin(forced) : forced
+      const reason = `${subject} hides files, and is not supported`
+      draft.forced.push({ ...matcherOf(rule), target, isConditional: conditions.length > 0, reason })
+    }
+    return draft.drop(rule, message)
+  }
+
   if (conditions.length > 0) {
     // A condition on a cookie or a header is how a project keeps visitors out.
     if (kind !== "headers" && /"(?:cookie|header)"/.test(JSON.stringify(conditions))) {
-      draft.block(`the rule for ${text} in ${rule.source} depends on a cookie or a header, and may restrict access`)
+      draft.restrict(matcherOf(rule), `${subject} depends on a cookie or a header, and may restrict access`)
     }
-    return draft.drop(rule, `the rule for ${text} is left out, because conditions are not supported`)
+    return leaveOut(`the rule for ${text} is left out, because conditions are not supported`)
   }
   const general = kind === "rewrites" ? text.replace(/^\/(?::\w+)?\(\(\?!.*\)\.[*+]\)$/, "/(.*)") : text
   if (general !== text) {
     draft.note("changed", rule, `the rule for ${text} now applies to every path that has no file or route`)
   }
   const patterns = convert(general)
-  return patterns.length > 0 ? patterns : draft.drop(rule, `the rule for ${text} is left out: use :name and a final *`)
+  return patterns.length > 0 ? patterns : leaveOut(`the rule for ${text} is left out: use :name and a final *`)
 }
 
 const addRoute = (draft: Draft, rule: Setting, force: string): void => {
@@ -61,9 +78,12 @@ const addRoute = (draft: Draft, rule: Setting, force: string): void => {
   const headers = rule.at("headers").entries().map(([name, value]) => [name, value.text() ?? ""] as const)
   const location = headers.find(([name]) => /^location$/i.test(name))?.[1]
   const destination = location ?? rule.at("dest").or(rule.at("destination")).text()
-  const patterns = readRule(draft, rule, "routes")
-  if (/^40[134]$/.test(status) && force !== "" && (patterns === undefined || status !== "404")) {
-    return draft.block(
+  const target = destination ?? (status === "200" ? undefined : "/404.html")
+  const isRefusal = /^40[134]$/.test(status) && force !== ""
+  const patterns = readRule(draft, rule, "routes", force === "" || isRefusal ? undefined : target)
+  if (isRefusal && (patterns === undefined || status !== "404")) {
+    return draft.restrict(
+      matcherOf(rule),
       `the rule for ${rule.at("src").text()} in ${rule.source} refuses requests, and is not supported`,
       rule
     )
@@ -76,11 +96,11 @@ const addRoute = (draft: Draft, rule: Setting, force: string): void => {
   if (methods.exists) {
     draft.drop(methods, `the rule for ${patterns.at(-1)?.path} now applies to every method`, "changed")
   }
-  if (destination === undefined && status === "200") return void rule.at("continue").flag()
+  if (target === undefined) return void rule.at("continue").flag()
   for (const pattern of patterns) {
-    const target = targetOf(draft, destination ?? "/404.html", pattern, location === undefined)
+    const path = targetOf(draft, target, pattern, location === undefined)
     // With `builds`, a destination names a file by its path in the project.
-    const local = target.startsWith(`/${directory}/`) ? target.slice(directory.length + 1) : target
+    const local = path.startsWith(`/${directory}/`) ? path.slice(directory.length + 1) : path
     draft.redirect(rule, `${pattern.path} ${local} ${status}${force}`)
   }
 }
@@ -99,7 +119,8 @@ export const add = (draft: Draft, config: Setting): void => {
       const status = isRewrite
         ? "200"
         : `${rule.at("statusCode").text() ?? (rule.at("permanent").flag() === false ? 307 : 308)}!`
-      for (const pattern of readRule(draft, rule, kind) ?? []) {
+      const forced = isRewrite ? undefined : rule.at("destination").text() ?? ""
+      for (const pattern of readRule(draft, rule, kind, forced) ?? []) {
         draft.redirect(
           rule,
           `${pattern.path} ${targetOf(draft, rule.at("destination").text() ?? "", pattern, isRewrite)} ${status}`

@@ -52,14 +52,19 @@ describe("packing a site", () => {
     ["/* /login 403!", []],
     ["/docs /index.html 404!", ["index.html"]],
     ["/docs/* /index.html 404!", ["docs/index.html", "index.html"]],
-    ["/docs/* /login 401", ["docs/index.html", "index.html"]],
-    ["/* /blocked 451! Country=de", ["docs/index.html", "index.html"]],
-    ["/ /docs 302! Role=user", ["docs/index.html", "index.html"]]
+    ["/docs/* /login 401", ["docs/index.html", "index.html"]]
   ])("withholds only the pages that a rule cannot protect: %j", (rules, published) => {
     const { assets, notices } = withRules(rules)
     assert.sameMembers(Object.keys(Project.filesOf({ assets })), [".shoal-site.json", ...published])
     assert.strictEqual(/were not published.*docs\/index\.html/.test(notices.join()), published.length < 2)
   })
+
+  it.each(["/* /blocked 451! Country=de", "/ /docs 302! Role=user"])(
+    "stops at %j, which would hide a page",
+    (rules) => {
+      assert.throws(() => withRules(rules), /line 1 that Shoal cannot apply.*site\/index\.html/)
+    }
+  )
 
   it.each([
     ["/x /y\n/a /b\n/b /a", /line 2: \/a -> \/b -> \/a\./],
@@ -109,7 +114,12 @@ describe("a forced redirect", () => {
     return visit
   }
 
-  it.each(["/staff /login 302!", "/staff.html /login 302!", "/:page.html /:page 301!\n/staff /login 302!"])(
+  it.each([
+    "/staff /login 302!",
+    "/staff /login.html 200!",
+    "/staff.html /login 302!",
+    "/:page.html /:page 301!\n/staff /login 302!"
+  ])(
     "covers every URL of its file: %j",
     (rules) => {
       const visit = browse(rules)
@@ -118,7 +128,13 @@ describe("a forced redirect", () => {
     }
   )
 
-  it.each(["/staff.html /staff 301!", "/staff /staff.html 301!", "/staff /login 302"])(
+  it.each([
+    "/staff.html /staff 301!",
+    "/staff /staff.html 301!",
+    "/staff /login 302",
+    "/staff /staff.html 200!",
+    "/staff /login.html 200"
+  ])(
     "leaves the page public: %j",
     (rules) => {
       const visit = browse(rules)

@@ -126,7 +126,7 @@ describe.each(["", "/dist"])("The remedy for a deploy of %j", (path) => {
   it.each<Projects.Files>([
     { "middleware.js": middleware },
     { "dist/admin/.htaccess": "Require valid-user" },
-    { "vercel.json": { routes: [{ src: "/admin/(.*)", status: 403 }] } },
+    { "vercel.json": { routes: [{ src: "/(.*)", status: 403 }] } },
     { "dist/mail.php": "<?php mail();" },
     { "dist/index.html": `<a href="a.zip">`, "dist/a.zip": "", ".gitignore": "dist\n*.zip" }
   ])("works from outside the build: %j", async (files) => {
@@ -138,6 +138,97 @@ describe.each(["", "/dist"])("The remedy for a deploy of %j", (path) => {
     const setting = /"(?:private|public|files)": \[.*?\]/.exec(message)?.[0] ?? `"files": [${/"!.*?"/.exec(message)}]`
     Project.write(directory, { "function.json": `{ ${path === "" ? "" : `"main": "dist",`} ${setting} }` })
     expect((await projects.bundle(directory)).plan?.public?.files).toContain("admin/index.html")
+  })
+})
+
+describe("A rule that the deploy does not apply", () => {
+  const site = { "index.html": "", "app.css": "", "admin/a.html": "" }
+  const netlify = (from: string, to: string, rest: string) => ({
+    "netlify.toml": `[[redirects]]\nfrom = "${from}"\nto = "${to}"\n${rest}`
+  })
+  const vercel = (source: string, destination: string, more = {}) => ({
+    "vercel.json": { redirects: [{ source, destination, ...more }] }
+  })
+  const firebase = (hosting: object) => ({ "firebase.json": { hosting: { public: ".", ...hosting } } })
+  const published = async (directory: string) =>
+    (await projects.bundle(directory)).plan?.public?.files.filter((path) => path in site)
+
+  const translatable = [
+    netlify("/admin/*", "/index.html", "status = 302\nforce = true"),
+    netlify("/admin/a", "/index.html", "status = 200\nforce = true"),
+    vercel("/admin/:p*", "/"),
+    { "vercel.json": { routes: [{ src: "/admin/(.*)", dest: "/index.html" }] } }
+  ]
+  const unsupported = [
+    netlify("/admin/*", "https://sso.test/admin/:splat", "status = 200\nforce = true"),
+    netlify("/admin/*", "/", `force = true\nconditions = { Cookie = ["guest"] }`),
+    { "netlify.toml": `[[headers]]\nfor = "/admin/*"\nvalues = { Basic-Auth = "a:b" }` },
+    vercel("/(admin|staff)/:p*", "/"),
+    vercel("/admin/:p*", "/", { missing: [{ type: "cookie", key: "user" }] }),
+    { "vercel.json": { routes: [{ src: "/admin.*", status: 403 }] } }
+  ]
+
+  it.each<Projects.Files>([
+    ...translatable,
+    ...unsupported,
+    firebase({ redirects: [{ source: "/admin/**", destination: "/" }] }),
+    firebase({ redirects: [{ source: "/admin/:rest*", destination: "/" }] }),
+    firebase({ redirects: [{ regex: "/admin/(?P<rest>.*)", destination: "/" }] }),
+    { "_redirects": "/admin/* / 302! Country=de" }
+  ])("stops it until the file that it hides is private: %j", async (files) => {
+    const directory = projects.write({ ...site, ...files })
+    const message = await Projects.failure(projects.bundle(directory))
+    expect(message).toContain("netlify.toml" in files || "vercel.json" in files ? `"private": ["/admin"]` : `"private"`)
+    expect(message.includes("shoal init --force")).toBe(translatable.some((each) => each === files))
+
+    Project.write(directory, { "function.json": `{ "private": ["/admin"] }` })
+    expect(await published(directory)).toEqual(["app.css", "index.html"])
+  })
+
+  it.each<Projects.Files>(translatable)("is carried over by shoal init: %j", async (files) => {
+    const directory = projects.write({ ...site, ...files })
+    expect((await projects.init(directory)).settings.redirects).toEqual([expect.stringMatching(/^\/admin.*!$/)])
+    expect(await published(directory)).toContain("index.html")
+  })
+
+  it.each<Projects.Files>(unsupported)("is not dropped by shoal init: %j", async (files) => {
+    const directory = projects.write({ ...site, ...files })
+    await projects.init(directory)
+    expect(await Projects.failure(projects.bundle(directory))).toContain(`under "private". Then remove "blocked"`)
+  })
+
+  it.each<Projects.Files>([
+    netlify("/*", "/index.html", "status = 200"),
+    netlify("/admin/*", "/", "status = 302"),
+    netlify("/old/*", "/", "force = true"),
+    netlify("/index.html", "/", "force = true"),
+    netlify("https://shop.netlify.test/*", "https://shop.test/:splat", "force = true"),
+    vercel("/(old|older)/:p*", "/"),
+    vercel("/:p*", "https://shop.test/:p*", { has: [{ type: "host", value: "www.shop.test" }] }),
+    { "vercel.json": { routes: [{ handle: "filesystem" }, { src: "/(.*)", dest: "/index.html" }] } },
+    { "vercel.json": { routes: [{ src: "/(.*)", dest: "/$1" }, { src: "/admin/(.*)", dest: "/" }] } },
+    firebase({
+      rewrites: [{ source: "**", destination: "/" }],
+      redirects: [{ source: "/old{,/**}", destination: "/" }]
+    }),
+    { "_redirects": "/api/* https://api.test/:splat 200!" }
+  ])("does not stop it if it hides no file: %j", async (files) => {
+    expect(await published(projects.write({ ...site, ...files }))).toEqual(Object.keys(site).sort())
+  })
+
+  it("is no loss for a router, whose forced rewrite covers every URL of a file", async () => {
+    const { text } = await projects.start(projects.write({
+      "function.json": {
+        static: "public",
+        emulation: 2,
+        routes: [{ path: "/login", file: "guard.js" }],
+        redirects: ["/admin /login 200!", "/* /index.html 200"]
+      },
+      "guard.js": middleware,
+      "public/admin.html": "secret",
+      "public/index.html": "home"
+    }))
+    expect([await text("/admin"), await text("/admin.html"), await text("/")]).toEqual(["401", "401", "200 home"])
   })
 })
 
