@@ -308,7 +308,7 @@ const withDeclarations = (bundled: Bundled, path: string, options: Options): Bun
       ...platformNotices(path, options, bundled),
       ...Declarations.notices(Path.resolve(project), bundled, options),
       ...Declarations.djangoNotices(project, bundled),
-      ...Declarations.phpNotices(project, bundled)
+      ...Declarations.checkPhp(project, bundled, options)
     ]
   return {
     ...bundled,

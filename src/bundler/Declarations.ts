@@ -104,25 +104,28 @@ export const ofPlatforms = (project: string, { directory, excluded = [] }: Optio
     }
   )
 
-/** PHP's built-in server ignores the files with which Apache denies access. */
-export const phpNotices = (project: string, { command }: Bundled): ReadonlyArray<string> => {
+/** PHP's built-in server ignores the files with which Apache denies access. Throws unless a router script replaces them. */
+export const checkPhp = (project: string, { command }: Bundled, { excluded = [] }: Options): ReadonlyArray<string> => {
   const [, rest] = /\bphp\b[^;&|]*? -S +\S+([^;&|]*)/.exec(command ?? "") ?? []
   if (rest === undefined) return []
   const root = Path.join(project, /-t +(\S+)/.exec(rest)?.[1] ?? ".")
   const denied = Fs.globSync(["**/.htaccess", ".htaccess"], { cwd: root }).sort().map((name) => Path.join(root, name))
     .filter((file) =>
-      /^\s*(?:deny from|require (?:all denied|valid-user)|RewriteRule .*\[.*\bF\b)/im.test(
+      !excluded.includes(Fs.realpathSync(file)) && /^\s*(?:deny from|require (?:all denied|valid-user)|RewriteRule .*\[.*\bF\b)/im.test(
         TextFile.readSync(file) ?? ""
       )
     )
-  const outcome = /\.php\b/.test(rest) ? "only the router script protects" : "anyone can download the files in"
-  if (denied.length === 0) return []
+  const [first] = denied
+  if (first === undefined) return []
 
   const directories = listPaths([...new Set(denied.map((file) => Path.dirname(file)))], 20)
-  return [
-    `\`php -S\` ignores .htaccess, so ${outcome} ${directories}. ` +
-    `Serve only a public directory with -t DIRECTORY, or check each request in a router script`
-  ]
+  if (/\.php\b/.test(rest)) return [`\`php -S\` ignores .htaccess, so only the router script protects ${directories}`]
+  throw fileError(
+    first,
+    `is ignored by \`php -S\`, so anyone could download the files in ${directories}. ` +
+      "Serve only a public directory with -t DIRECTORY, or check each request in a router script. " +
+      `If those files are public, add "!${Path.relative(project, first)}" to "files" in function.json`
+  )
 }
 
 /** Explains why a Django project's static files will be missing. Heroku collects them in its build, and only Django's

@@ -1,7 +1,7 @@
 /** Reads how a project declares that it starts: with the `web` line of its Procfile, or else with its start script. */
 import * as Path from "node:path"
 import * as Scripts from "../contract/Scripts.ts"
-import { displayPath } from "./Diagnostic.ts"
+import { displayPath, fileError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import { isFile, read } from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
@@ -157,9 +157,10 @@ export const of = (cwd: string, web: string | undefined): Start | undefined => {
   if (start?.script === undefined) return start
   const { commands } = Requirements.expand(start.script, cwd, () => true)
   const words = commands.flatMap(({ variables, words }) => [...words, variables["NODE_OPTIONS"] ?? ""])
-  return !words.some((word) => /(?:^|\s)--inspect(?:-brk|-wait)?(?:[=\s]|$)/.test(word)) ? start : {
-    ...start,
-    notice: `${start.source} passes --inspect, which lets every function on a node run code in this one. ` +
-      "Remove the flag, and debug with `shoal dev --inspect`"
-  }
+  if (!words.some((word) => /(?:^|\s)--inspect(?:-brk|-wait)?(?:[=\s]|$)/.test(word))) return start
+  throw fileError(
+    cwd,
+    `cannot start as declared: ${start.source} passes --inspect, which would let every function on a node run code in ` +
+      "this one. Remove the flag, and debug with `shoal dev --inspect`"
+  )
 }

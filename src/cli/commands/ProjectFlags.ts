@@ -2,6 +2,7 @@
 import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
+import { existsSync } from "node:fs"
 import * as DurationText from "../../os/text/DurationText.ts"
 import * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
 import * as Project from "../../platform/declaration/Project.ts"
@@ -46,6 +47,9 @@ export const select = Effect.fnUntraced(function*(flags: Flags) {
   const { paths } = flags
   const directory = (paths.length === 0 ? ["."] : paths).find((path) => path !== "" && Project.isAt(path))
   if (directory === undefined) {
+    if (paths.length === 0 && existsSync(Project.fileName)) {
+      return yield* usage(`${Project.fileName} needs a "name" and a list of "functions". To deploy without it, pass a PATH`)
+    }
     if (paths.length === 0) {
       return yield* usage(
         `argument PATH is missing for "shoal deploy", and no ${Project.fileName} here lists "functions"`

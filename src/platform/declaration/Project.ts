@@ -140,7 +140,7 @@ const readDeclaration = (directory: string): Declaration => {
   const required = <A>(name: string, schema: Schema.Codec<A>, expected: string): A => {
     const { at = root.at, value } = root.fields?.get(name) ?? {}
     if (Schema.is(schema)(value)) return value
-    throw SettingsFile.errorAt(source, at, `"${name}": expected ${expected}`)
+    throw SettingsFile.errorAt(source, at, `"${name}"${value === undefined ? " is missing" : ""}: expected ${expected}`)
   }
   const name = required("name", ProjectJson.fields.name, ProjectNames.rule)
   const globs = required("functions", ProjectJson.fields.functions, `a list of paths or globs, such as ["fns/*"]`)

@@ -83,8 +83,9 @@ const decodeCheck = (value: unknown): KvLink.Check => {
   const { key, version } = toFields(value, "a check", ["key", "version"])
   if (version === undefined) Operations.invalid(`a check needs a "version", which is null for a missing key`)
 
-  // An ETag has quotes.
-  const ifVersion = typeof version === "string" ? version.replace(/^"(.*)"$/, "$1") : version
+  // An ETag has quotes, and a waiting read gives a missing key one too.
+  const bare = typeof version === "string" ? version.replace(/^"(.*)"$/, "$1") : version
+  const ifVersion = bare === Operations.noVersion ? null : bare
   const change = toChange({ _tag: "Delete", key, ifVersion }, "", new Uint8Array())
   return { key: change.key, version: "ifVersion" in change ? change.ifVersion ?? null : null }
 }

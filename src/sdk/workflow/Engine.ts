@@ -31,6 +31,7 @@ import { parse } from "./Records.ts"
 import { type Handler, watchAfterMs } from "./Replay.ts"
 import { attempt, CurrentRun, type Run } from "./Run.ts"
 import * as Steps from "./Steps.ts"
+import { isValidName } from "./WorkflowKeys.ts"
 
 type Result = Workflow.Result<unknown, unknown>
 type Handlers = Map<string, Handler>
@@ -147,6 +148,8 @@ const makeBareEngine = (executions: Executions, register: WorkflowEngine.Encoded
     execute: ((workflow, options) => execute(executions, workflow, options)) as WorkflowEngine.Encoded["execute"],
     poll: (workflow, id) =>
       Effect.suspend(() => {
+        // The ID may come from a URL.
+        if (!isValidName(id)) return Effect.succeedNone
         const address = addressOf(workflow._tag, id)
         return Effect.flatMap(perform(() => executions.readResult(address)), (found) =>
           resultOf(executions, workflow, found))

@@ -129,7 +129,20 @@ describe("A deploy", () => {
     [{ "Procfile": "web: node --inspect s.js", "s.js": "" }, /its Procfile passes --inspect/],
     [
       { "function.json": { command: "php -S $HOST:$PORT" }, "data/.htaccess": "Require all denied", "a/.htaccess": "" },
-      /ignores \.htaccess, so anyone can download the files in data\./
+      /anyone could download the files in data\./
+    ]
+  ])("stops for %j", async (files, error) => assert.match(await Projects.failure(bundle(files)), error))
+
+  it("accepts files that PHP serves on purpose", async () => {
+    const settings = { command: "php -S $HOST:$PORT", files: ["!data/.htaccess"] }
+    const { printed } = await bundle({ "function.json": settings, "data/.htaccess": "Require all denied" })
+    assert.notInclude(printed, ".htaccess")
+  })
+
+  it.each<[Projects.Files, RegExp]>([
+    [
+      { "function.json": { command: "php -S $HOST:$PORT index.php" }, "data/.htaccess": "Require all denied" },
+      /only the router script protects data/
     ],
     [
       { "index.html": "", "_redirects": "/:path* /index.html 200" },

@@ -56,6 +56,7 @@ it("does not take a node's configuration for a project", () => {
 
 it.each([
   [declare({ name: "my shop" }), /shoal.json:1:2 "name"/],
+  [declare({ name: undefined, defaults: { group: "a" } }), /"name" is missing/],
   [declare({ functions: "fns/*" }), /"functions": expected a list/],
   [declare({ default: {} }), /did you mean "defaults"/],
   [declare({ defaults: { grup: "a" } }), /did you mean "group"/],

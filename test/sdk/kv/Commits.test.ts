@@ -64,6 +64,10 @@ describe("a commit's JSON", () => {
     [{ claim: { id: "a", ms: 1001 } }, /up to 1000/]
   ])("names the mistake in %j", (body, message) => expect(() => decode(body)).toThrow(message))
 
+  it("takes the ETag of a missing key as null", () => {
+    expect(decode({ checks: [{ key: "a", version: `"none"` }] }).checks).toEqual([{ key: "a", version: null }])
+  })
+
   it("takes an ETag as a version, and keeps every digit of metadata", () => {
     const text = String.raw`{"checks":[{"key":"a","version":"\"1.a\""}],
       "writes":[{"op":"put","key":"a","value":"","metadata":12345678901234567890}]}`

@@ -92,6 +92,11 @@ const scenarios: Readonly<Record<string, Scenario>> = {
     result: "caught refused",
     events: ""
   },
+  "an ID that no execution can have is unknown": {
+    body: () => Effect.map(Effect.forEach(["", "x".repeat(200)], (id) => Child.poll(id)), (all) => all.map(({ _tag }) => _tag).join()),
+    result: "None,None",
+    events: ""
+  },
   "a timer does not fire early": {
     body: () => Effect.as(sleep(day), "woke"),
     actions: [day - 1],

@@ -52,7 +52,7 @@ const toAwait = ({ headers }: Request, seconds: number): Fields => {
   }
 
   const known = headers["if-none-match"]
-  const version = known && (/^("?)([\w.-]+)\1$/.exec(known)?.[2] ?? invalid("If-None-Match must be one ETag"))
+  const version = known && (/^(?:W\/)?("?)([\w.-]+)\1$/.exec(known)?.[2] ?? invalid("If-None-Match must be one ETag"))
   return { _tag: "Await", waitMs: 1000 * seconds, version: version === noVersion ? null : version || undefined }
 }
 

@@ -90,7 +90,7 @@ describe("a read that waits", () => {
     expect([missing.status, await (await created).text()]).toEqual([404, "new"])
 
     const etag = (await created).headers.get("etag")
-    const unchanged = waitFor(world, etag)
+    const unchanged = waitFor(world, `W/${etag}`)
     await expect.poll(() => world.waiting.size).toBe(1)
     await world.clock.advance(60_000)
     expect([(await unchanged).status, (await unchanged).headers.get("etag")]).toEqual([304, etag])
