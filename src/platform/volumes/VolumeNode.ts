@@ -226,14 +226,14 @@ const asOwner = Effect.fnUntraced(
 )
 
 const prepare = Effect.fnUntraced(function*(parts: Parts, command: Operations.Input<"Prepare">) {
-  const { name } = command.manifest
+  const { name, options } = command.manifest
   const paths: Array<string> = []
   const create = Effect.map(Operations.prepare(parts, command), ({ added, warnings }) => {
     paths.push(...added)
     return warnings
   })
   const warnings = yield* asOwner(parts, name, command, create)
-  if (paths.length > 0) yield* parts.inherit(name, paths)
+  if (paths.length > 0 && options?.workerd === undefined) yield* parts.inherit(name, paths)
   return warnings
 })
 

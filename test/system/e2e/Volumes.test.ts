@@ -78,9 +78,8 @@ describe("an app without a volume", () => {
   it("is told which flag would keep its database, before it loses any", async () => {
     const { stderr } = await attempt(["deploy", write("ledger", Ledger.project("v0")), "--release=echo 1 > first.db"])
     expect(stderr).toMatch(/warning: the command wrote to first\.db.*--volume first\.db/)
-    expect(stderr).toMatch(/warning: the app wrote to data\/.*--volume data`/)
-    const diagnose = async () => (await attempt(["doctor"])).stdout
-    await expect.poll(diagnose, { interval: 1000 }).toMatch(/will be lost[^]*shoal update ledger --volume data`/)
+    expect(stderr).toMatch(/it keeps a database in data\/.*--volume data`/)
+    await run("deploy", write("ledger", { "function.json": `{ "disposable": ["data"] }` }), "--min-instances=0")
   })
 
   it("is told about a JSON store, which a volume keeps although each save replaces the file", async () => {
@@ -97,7 +96,7 @@ describe("an app without a volume", () => {
       }).listen(process.env.PORT)`
     })
     expect((await attempt(["deploy", project, "--dry-run"])).stderr).toContain("--volume db.json")
-    await expectRefusal(["deploy", project, "--volume=notes.bin"], "be declared as file:notes.bin")
+    await expectRefusal(["deploy", project, "--volume=notes.bin", "--volume=db.json"], "be declared as file:notes.bin")
     await run("deploy", project, "--volume=db.json")
     expect([(await call("counter")).body, (await call("counter")).body]).toEqual(["11", "12"])
     await expect.poll(() => run("run", "counter", "--", "cat db.json")).toBe("12")

@@ -217,7 +217,8 @@ it("keeps a Pages site's files and production settings when it moves to workerd"
   await site.run("init", project)
   await site.run("deploy", project)
   await site.run("init", project, "--force", "--runtime=workerd")
-  expect(await stderrOf(1, "deploy", project)).toContain(`"private": ["/purge.js"]`)
+  expect(await stderrOf(0, "deploy", project)).toMatch(/not public: .*purge\.js/)
+  expect(await call("pages/purge.js")).toBe("home")
 
   site.write("pages", { "function.json": `{ "workerd": {}, "private": ["/purge.js"] }` })
   expect(await stderrOf(0, "deploy", project)).not.toMatch(/shoal-public|workerd\.sh/)
