@@ -111,7 +111,8 @@ export const checkPhp = (project: string, { command }: Bundled, { excluded = [] 
   const root = Path.join(project, /-t +(\S+)/.exec(rest)?.[1] ?? ".")
   const denied = Fs.globSync(["**/.htaccess", ".htaccess"], { cwd: root }).sort().map((name) => Path.join(root, name))
     .filter((file) =>
-      !excluded.includes(Fs.realpathSync(file)) && /^\s*(?:deny from|require (?:all denied|valid-user)|RewriteRule .*\[.*\bF\b)/im.test(
+      !excluded.includes(Fs.realpathSync(file)) &&
+      /^\s*(?:deny from|require (?:all denied|valid-user)|RewriteRule .*\[.*\bF\b)/im.test(
         TextFile.readSync(file) ?? ""
       )
     )

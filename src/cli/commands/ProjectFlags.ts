@@ -48,7 +48,9 @@ export const select = Effect.fnUntraced(function*(flags: Flags) {
   const directory = (paths.length === 0 ? ["."] : paths).find((path) => path !== "" && Project.isAt(path))
   if (directory === undefined) {
     if (paths.length === 0 && existsSync(Project.fileName)) {
-      return yield* usage(`${Project.fileName} needs a "name" and a list of "functions". To deploy without it, pass a PATH`)
+      return yield* usage(
+        `${Project.fileName} needs a "name" and a list of "functions". To deploy without it, pass a PATH`
+      )
     }
     if (paths.length === 0) {
       return yield* usage(

@@ -9,6 +9,7 @@ import * as Manifest from "../../contract/Manifest.ts"
 import type { Options } from "../../contract/options/Options.ts"
 import { Build, type Origins } from "../../contract/options/Origins.ts"
 import type { Owner } from "../../contract/protocol/ProjectNames.ts"
+import * as WorkerdLink from "../../contract/protocol/WorkerdLink.ts"
 import * as Schemas from "../../platform/api/Schemas.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as FlatSettings from "../../platform/deploy/FlatSettings.ts"
@@ -71,7 +72,10 @@ export const findInProject = (server: URL, { name, preview }: Owner): Effect.Eff
  * there are none. The node decides about a flag that overrides the file, because only it sees whether that has changed. */
 export const keptOf = (live: Live, keep: boolean): Kept | undefined => {
   const { build = {}, file = [], flags = [] } = live.origins ?? {}
-  const { keptEnv = [], volumes, workerd } = live.options ?? {}
+  const { keptEnv = [], workerd } = live.options ?? {}
+  // Every deploy of a Worker adds the volume for its stores.
+  const paths = live.options?.volumes?.filter((path) => workerd === undefined || path !== WorkerdLink.dataPath) ?? []
+  const volumes = paths.length === 0 ? undefined : paths
   const isKept = (name: string): boolean => !file.includes(name) && (keep || flags.includes(name))
   const values = [...FlatSettings.ofVersion({ limits: live.limits, options: { ...live.options, origins: { flags } } })]
     .filter(([name]) => isKept(name))

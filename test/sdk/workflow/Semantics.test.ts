@@ -93,7 +93,11 @@ const scenarios: Readonly<Record<string, Scenario>> = {
     events: ""
   },
   "an ID that no execution can have is unknown": {
-    body: () => Effect.map(Effect.forEach(["", "x".repeat(200)], (id) => Child.poll(id)), (all) => all.map(({ _tag }) => _tag).join()),
+    body: () =>
+      Effect.map(
+        Effect.forEach(["", "x".repeat(200)], (id) => Child.poll(id)),
+        (all) => all.map(({ _tag }) => _tag).join()
+      ),
     result: "None,None",
     events: ""
   },

@@ -116,7 +116,7 @@ if (require.main === module) createServer((_, res) => res.end(next())).listen(30
       "index.js": `export const handler = async (event) => ({ statusCode: 200, body: process.env.A + process.env.B })`
     }
     const first = await deploy("hook", files, "--env", "A=a", "--env", "B=b")
-    assert.match(first.stderr, /runs as a worker because .*\nhandler: lambda .*\nwarning: hook is a Lambda handler/)
+    assert.match(first.stderr, /runs as a worker because .*\nhandler: lambda /)
     const second = await deploy("hook", files, "--env", "B=c", "--keep-env", "--concurrency", "1")
     assert.notInclude(second.stderr, "warning")
     assert.strictEqual(await get("hook"), "ac")

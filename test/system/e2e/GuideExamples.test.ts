@@ -46,7 +46,7 @@ it("starts a node with a key, a release source and an upgrade driver", async () 
   await sh(security.slice(0, security.indexOf("shoal up")))
   const args = [
     security.replaceAll("cluster.key", Path.join(project(), "cluster.key")),
-    blockOf("docs/operations/upgrade-drivers.md", "shoal up --releases").replace("/srv", project()),
+    blockOf("docs/operations/upgrade-drivers.md", "shoal up --releases /srv/releases\n").replace("/srv", project()),
     blockOf("docs/operations/upgrade-drivers.md", "shoal up --infrastructure")
   ].flatMap(flagsOf)
   const node = await cluster.add("n1", { args })

@@ -100,7 +100,8 @@ describe.each(["off", "required"])("key-value clients with isolation %s", (isola
     }
     await site.deploy("python", { "app.py": python, "function.json": JSON.stringify(settings) })
     expect([await text(`python/${code}`), await text("python/big")]).toEqual(["https://long.test/", "413"])
-    expect(await site.run("run", "python", "--", "python3 app.py run")).not.toMatch(/[0-9a-f]{48}/)
+    const { code: exitCode, stderr } = await site.attempt(["run", "python", "--", "python3 app.py run >&2"])
+    expect([exitCode, stderr]).toEqual([0, expect.stringMatching(/^\[secret\]/m)])
     for (const key of ["release", "worker", "run"]) {
       await expect.poll(() => call(`links/${key}`)).toMatchObject({ headers: { location: "https://python.test/" } })
     }

@@ -19,7 +19,7 @@ const files = {
   }),
   "fns/site/index.html": "<h1>Shop</h1>",
   "fns/pay/index.mjs": `export const handler = async (event) => ({ statusCode: 200, body: "paid" })`,
-  "fns/pay/function.json": JSON.stringify({ schedule: "0 0 1 1 *" }),
+  "fns/pay/function.json": JSON.stringify({ schedule: "0 0 1 1 *", warnings: ["check the fees"] }),
   "fns/users/function.json": JSON.stringify({ kv: ["DATA"], domains: ["users.test"] }),
   "fns/users/index.js": `export default async (request, { DATA }, context) => {
     const action = new URL(request.url).pathname.split("/").pop()
@@ -65,7 +65,7 @@ afterAll(() => cluster.stop())
 
 it("prints a single deploy's warnings and files, and labels the revision with its commit", async () => {
   expect(await run("deploy --dry-run")).toContain("index.html")
-  expect(await run("deploy")).toMatch(/pay is a Lambda handler[^]*started 3 of 3/)
+  expect(await run("deploy")).toMatch(/check the fees[^]*started 3 of 3/)
   expect(await run("projects shop")).toMatch(/1 .* live +[0-9a-f]{7} Launch$/m)
 })
 
