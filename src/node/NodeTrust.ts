@@ -98,6 +98,13 @@ const trackUnheard = Effect.fnUntraced(function*(nodes: ReadonlyArray<string>) {
   return unheard
 })
 
+const trackJoining = Effect.gen(function*() {
+  let isJoining = true
+  const { ready } = yield* Membership
+  yield* Background.fork("first join", Effect.map(ready, () => void (isJoining = false)))
+  return (): boolean => isJoining
+})
+
 const make = Effect.gen(function*() {
   const { recordStore, sync } = yield* CatalogNode
   const keyring = Option.getOrUndefined(yield* Effect.serviceOption(Keyring))
@@ -105,6 +112,7 @@ const make = Effect.gen(function*() {
   const saved = yield* SavedMembers.load
   const hadPeers = !sync.isCompared() && saved?.hasPeers === true
   const unheard = yield* trackUnheard(saved?.nodes ?? [])
+  const isJoining = yield* trackJoining
   const state: State = { phase: sync.isCompared() ? "current" : "starting", refused: new Map(), removed: new Map() }
   const standing = yield* SubscriptionRef.make<Trust.Standing>(state.phase)
   const publish = Effect.gen(function*() {
@@ -140,7 +148,7 @@ const make = Effect.gen(function*() {
     handshakes.serve((key) => RemovedKeys.findProof(recordStore, key))
     yield* Background.fork("key refusals", watchRefusals({ handshakes, keyring }, state, publish))
   }
-  return { standing: SubscriptionRef.get(standing), changes: SubscriptionRef.changes(standing), unheard }
+  return { standing: SubscriptionRef.get(standing), changes: SubscriptionRef.changes(standing), unheard, isJoining }
 })
 
 /** Beyond this, one peer more or less decides no majority. */

@@ -17,11 +17,14 @@ export class Trust extends Context.Service<Trust, {
   readonly changes: Stream.Stream<Standing>
   /** The nodes that this one knew before it restarted, and that gossip has not mentioned since. */
   readonly unheard: ReadonlySet<string>
+  /** Whether the node is still trying to reach its first seed. It may belong to a cluster that it has never seen. */
+  readonly isJoining: () => boolean
 }>()("shoal/cluster/Trust") {}
 
 /** For a member that stores nothing that could be out of date, such as an agent. */
 export const alwaysCurrent: Trust["Service"] = {
   standing: Effect.succeed("current"),
   changes: Stream.concat(Stream.succeed("current"), Stream.never),
-  unheard: new Set()
+  unheard: new Set(),
+  isJoining: () => false
 }

@@ -6,7 +6,10 @@ import * as Founding from "../../../src/platform/kv/Founding.ts"
 const node = (id: string, status = "alive") => ({ id, status, meta: {} })
 
 const mayCreate = (members: ReadonlyArray<object>, side: ReadonlyArray<string>, unheard = ""): boolean =>
-  Founding.mayCreate({ view: { members } as ClusterView, unheard: new Set(unheard) }, (id) => side.includes(id))
+  Founding.mayCreate(
+    { view: { members } as ClusterView, unheard: new Set(unheard), isJoining: () => false },
+    (id) => side.includes(id)
+  )
 
 it.each([1, 2, 3, 4, 5, 6])("lets exactly one side of %i nodes create the store", (size) => {
   const names = "abcdef".slice(0, size).split("")
@@ -37,4 +40,12 @@ it("counts only the first nodes of a large cluster", () => {
   const names = Array.from({ length: 40 }, (_, i) => `n${10 + i}`)
   const members = names.map((id) => node(id))
   expect([mayCreate(members, names.slice(0, 8)), mayCreate(members, names.slice(8))]).toEqual([true, false])
+})
+
+it("creates no store on a node that has never reached its seeds", () => {
+  const members: ReadonlyArray<object> = [node("a")]
+  const view = { members } as ClusterView
+  const decide = (isJoining: boolean) =>
+    Founding.mayCreate({ view, unheard: new Set(), isJoining: () => isJoining }, () => true)
+  expect([decide(true), decide(false)]).toEqual([false, true])
 })

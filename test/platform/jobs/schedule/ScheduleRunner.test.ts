@@ -76,7 +76,8 @@ const start = () => {
         Layer.succeed(Trust.Trust, {
           standing: SubscriptionRef.get(standing),
           changes: SubscriptionRef.changes(standing),
-          unheard: new Set<string>()
+          unheard: new Set<string>(),
+          isJoining: () => false
         }),
         Layer.succeed(
           Clock.Clock,
