@@ -14,6 +14,7 @@ import * as NextRelease from "./NextRelease.ts"
 /** Upgrade settings with short canary steps, so that the demo finishes quickly. */
 export const settings = (releases: string): Readonly<Record<string, string>> => ({
   releases,
+  infrastructure: "processes",
   "release-policy": "any",
   "release-shares": "20%,50%",
   "release-hold": "2s",

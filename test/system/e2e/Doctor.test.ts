@@ -2,7 +2,7 @@
 import { afterAll, assert, beforeAll, describe, it } from "vitest"
 import type * as Schemas from "../../../src/platform/api/Schemas.ts"
 import * as Privileges from "../../tools/Privileges.ts"
-import { LocalCluster, type Node, shoal } from "./LocalCluster.ts"
+import { adminHeaders, LocalCluster, type Node, shoal } from "./LocalCluster.ts"
 
 /** Preloads code into a node process. */
 const first = (code: string) => ({ NODE_OPTIONS: `--import=data:text/javascript,${encodeURIComponent(code)}` })
@@ -39,6 +39,9 @@ const cramped = (name: string): readonly [string, ...Array<string>] =>
     ? ["unshare", "--mount", "sh", "-c", `ulimit -n 400; ${small}`, "sh"]
     : ["sh", "-c", "ulimit -n 400; exec \"$@\"", "sh"]
 
+/** That node's local token is in its own mount namespace. */
+const credentialsOf = (name: string) => ({ env: name === "cramped" ? { SHOAL_KEY: key } : {} })
+
 describe("shoal doctor", () => {
   let cluster: LocalCluster
 
@@ -51,8 +54,8 @@ describe("shoal doctor", () => {
   afterAll(() => cluster.stop())
 
   /** Returns the messages of the checks that found a problem. */
-  const wrong = async ({ http }: Node): Promise<Readonly<Record<string, string>>> => {
-    const { code, stdout } = await shoal(["doctor", "--json", "--server", http])
+  const wrong = async ({ http, name }: Node): Promise<Readonly<Record<string, string>>> => {
+    const { code, stdout } = await shoal(["doctor", "--json", "--server", http], credentialsOf(name))
     const { findings } = JSON.parse(stdout) as Schemas.Checkup
     const found = findings.filter(({ isWell }) => !isWell)
     assert.strictEqual(code, found.length > 0 ? 1 : 0)
@@ -62,21 +65,21 @@ describe("shoal doctor", () => {
   }
 
   const joined = async (name: string, env: Readonly<Record<string, string>> = {}): Promise<Node> => {
-    const node = await cluster.add(name, { env })
+    const node = await cluster.add(name, { env, headers: adminHeaders(key) })
     await cluster.settled(cluster.alive.length)
     return node
   }
 
   const gone = async (node: Node): Promise<void> => {
-    assert.strictEqual((await shoal(["leave", "--server", node.http])).code, 0)
+    assert.strictEqual((await shoal(["leave", "--server", node.http], credentialsOf(node.name))).code, 0)
     await cluster.settled(cluster.alive.filter((other) => other !== node).length)
   }
 
   it("reports a healthy cluster", async () => {
     const { code, stderr, stdout } = await shoal(["doctor", "--server", cluster.node("n1").http])
     assert.deepStrictEqual([code, stderr], [0, ""], stdout)
-    assert.match(stdout, /^ok +members +2 nodes, n1 is master\n[^]*\nwarn +admin API /)
-    assert.match(stdout, /\nno checks failed on n1, n2, with 1 warning\n$/)
+    assert.match(stdout, /^ok +members +2 nodes, n1 is master$/m)
+    assert.match(stdout, /\nno checks failed on n1, n2\n$/)
     assert.notInclude(cluster.node("n2").stderr, "refused")
   })
 

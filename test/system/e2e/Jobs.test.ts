@@ -7,6 +7,7 @@ import type { AddressInfo } from "node:net"
 import * as Path from "node:path"
 import { text } from "node:stream/consumers"
 import type * as JobSchemas from "../../../src/platform/api/JobSchemas.ts"
+import * as Tokens from "../../tools/Tokens.ts"
 import { LocalCluster, type Node, shoal, waitUntil } from "./LocalCluster.ts"
 
 const source = `export default async (request, env, { enqueue }) => {
@@ -105,7 +106,10 @@ it("keeps dead letters until they are retried, and hides their credentials", asy
   const crashed = await enqueue(node, "work/crash")
   expect(await reaches(crashed, "dead")).toMatchObject({ attempts: 2, error: expect.stringContaining("exited") })
   status = 400
-  const id = await enqueue(node, "work/bad?key=hunter2", "payload", { authorization: "Bearer hunter2" })
+  const id = await enqueue(node, "work/bad?key=hunter2", "payload", {
+    authorization: "Bearer hunter2",
+    "x-shoal-token": Tokens.read(node.dataDir)["authorization"]?.replace("Bearer ", "") ?? ""
+  })
   await reaches(id, "dead")
   const shown = await run(0, "jobs", "show", id)
   expect(shown).toMatch(/status 400.*authorization: \[hidden\].*payload/s)
