@@ -29,7 +29,7 @@ export const ofVariable = (variable: string): string => variablePrefix + variabl
 export const toVariable = (name: string): string | undefined =>
   name.startsWith(variablePrefix) ? name.slice(variablePrefix.length) : undefined
 
-const isLimit = (name: string): boolean => Object.hasOwn(Manifest.PartialLimits.fields, name)
+export const isLimit = (name: string): boolean => Object.hasOwn(Manifest.PartialLimits.fields, name)
 
 const isGenerated = ({ path = "" }: { readonly path?: string }): boolean => path.startsWith(RouterLink.schedulePrefix)
 

@@ -154,7 +154,9 @@ export const afterUpdate = (
   const old = live.options?.origins ?? {}
   const flags = (old.flags ?? []).filter((name) => !reset.includes(name))
   const before = FlatSettings.ofVersion(live)
-  const after = FlatSettings.ofRequest(updated, [...named, ...flags])
+  // An update omits a limit that is at its default, although a flag may have set it to override the file.
+  const flagged = Object.fromEntries([...before].filter(([name]) => FlatSettings.isLimit(name) && flags.includes(name)))
+  const after = FlatSettings.ofRequest({ ...updated, limits: { ...flagged, ...updated.limits } }, [...named, ...flags])
   const ofEnv = keptVariablesOf(updated)
   const changed = [...after.keys()].filter((name) =>
     !ofEnv.includes(name) && !FlatSettings.isEqual(before.get(name), after.get(name))

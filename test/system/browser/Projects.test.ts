@@ -30,7 +30,7 @@ export default Functions.run(Layer.merge(order, place).pipe(Layer.provideMerge(F
 const cart = (text: string): string =>
   `export default async (request, env, context) => {
     await env.CARTS.put("key", "")
-    for (const id of ["short", "long"]) if (request.method === "POST") await context.enqueue("flows", { id }, { job: "place" })
+    for (const id of ["short", "long"]) if (request.url.endsWith("/order")) await context.enqueue("flows", { id }, { job: "place" })
     return new Response("${text}")
   }`
 
@@ -86,7 +86,7 @@ beforeAll(async () => {
     "fns/flows/index.js": flows
   })
   await deploy({ "fns/cart/index.js": cart("second") })
-  await node().call("/function/cart", { method: "POST" })
+  await node().call("/function/cart/order", { method: "POST" })
   await node().call("/async-function/cart--staging--shop", { method: "POST", body: "" })
   await node().call("/function/cart--pr-1--shop")
   page = await browser.page()
@@ -107,8 +107,10 @@ it("shows production first, and then only the chosen environment", async () => {
   await inspect("production")
 
   await choose(1, "staging")
-  await expect.poll(lists).toMatch(/cart--staging--shop[^]*Jobs[^]*cart--staging--shop[^]*cart--staging--shop\/CARTS/)
-  await expect.poll(lists).not.toMatch(/pr-1|flows|Revisions|cart\/CARTS/)
+  await expect.poll(lists).toMatch(
+    /cart--staging--shop[^]*Revisions[^]*Jobs[^]*cart--staging--shop[^]*cart--staging--shop\/CARTS/
+  )
+  await expect.poll(lists).not.toMatch(/pr-1|flows|cart\/CARTS/)
   expect(await page.run("location.hash")).toBe("#/?project=shop&environment=staging")
   await inspect("staging")
   await Visit.drop(page, "cart.js", cart("dropped"))

@@ -20,7 +20,7 @@ const save = async (page: Page, name: string) => {
   if (folder !== undefined) Fs.writeFileSync(Path.join(folder, `${name}.png`), await page.picture())
 }
 
-const launch = { id: "0".repeat(16), replaces: "n4", name: "n4.b", version: "0.3.0", at: MemoryUpgrades.start }
+const launch = { id: "0".repeat(16), replaces: "n4", name: "n4.b", version: "1.3.0", at: MemoryUpgrades.start }
 
 it("shows an upgrade's nodes, traffic share and steps, and accepts operator commands", async () => {
   using node = await ReleasingNode.start()
@@ -28,14 +28,14 @@ it("shows an upgrade's nodes, traffic share and steps, and accepts operator comm
   await page.look({ width: 1040, height: 900 })
   await page.open(`${node.url}/ui`)
   await Visit.enter(page, "abc")
-  await page.shows("Shoal 0.3.0 is available.")
+  await page.shows("Shoal 1.3.0 is available.")
   await save(page, "found")
   await page.click("Apply")
-  await page.shows("Shoal 0.2.0 → 0.3.0")
+  await page.shows("Shoal 1.2.0 → 1.3.0")
   await page.shows(/upgrading from 0\.2\.0 to 0\.3\.0/)
   node.change(() => ({ launches: [{ ...launch, state: "asked" }] }))
   await page.shows("n4.b")
-  node.joins("n4.b", "0.3.0")
+  node.joins("n4.b", "1.3.0")
   node.change(({ steps }) => ({
     launches: [{ ...launch, state: "ready" }, {
       ...launch,
@@ -58,6 +58,6 @@ it("shows an upgrade's nodes, traffic share and steps, and accepts operator comm
   await page.look({ width: 1040, height: 900, dark: true })
   await save(page, "canary-dark")
   await page.click("Roll back")
-  await page.shows("Rolling back from 0.3.0 to 0.2.0, because an operator requested it.")
+  await page.shows("Rolling back from 1.3.0 to 1.2.0, because an operator requested it.")
   await page.close()
 })

@@ -65,6 +65,7 @@ describe("a server", () => {
   it("stops when it is idle if it asks to, also after the next deploy", async () => {
     const directory = site.write("resting", server("const handle = () => 1"))
     await site.run("deploy", directory, "--min-instances=0", "--health=/")
+    await site.run("env", "set", "resting", "A=1")
     await site.run("deploy", site.write("resting", server("const handle = () => 2")))
     expect([await text("resting"), await minimumOf("resting")]).toEqual(["2", undefined])
   })
