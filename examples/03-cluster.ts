@@ -1,6 +1,6 @@
 /** Runs a five-node cluster in one process and deploys a function to it programmatically.
  *
- * Run: npx node examples/03-cluster.ts
+ * Run: node examples/03-cluster.ts
  *
  * Expected output ("..." marks text that varies):
  *   5 nodes: n1 master, 2 replicas, 2 workers

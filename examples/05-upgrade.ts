@@ -2,7 +2,7 @@
  *
  * This script reads the JSON events of `shoal dev --upgrade`. Run that command directly to watch each step.
  *
- * Run: npx node examples/05-upgrade.ts
+ * Run: node examples/05-upgrade.ts
  *
  * Expected output ("..." marks text that varies):
  *   3 nodes are ready

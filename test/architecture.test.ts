@@ -210,9 +210,10 @@ const examples: ReadonlyArray<Example> = [
     rule: Architecture.headers,
     holds: "every source opens with a comment",
     bad: [{ "src/library/swim/Swim.ts": "export const swim = 1 /* late */" }, { "src/library/swim/Swim.ts": "/** */" }],
-    good: [{ "src/library/swim/Swim.ts": "/** The machine. */" }, {
-      "src/cli/main.ts": "#!/usr/bin/env node\n/** Starts. */"
-    }]
+    good: [
+      { "src/library/swim/Swim.ts": "/** The machine. */" },
+      { "src/cli/main.ts": "#!/usr/bin/env node\n/** Starts. */" }
+    ]
   },
   {
     rule: Architecture.supervision,
@@ -226,16 +227,6 @@ const examples: ReadonlyArray<Example> = [
       { "src/node/Node.ts": `Background.fork("alerts", Effect.forever(pass))` },
       { "src/platform/lazy/Lazy.ts": "Effect.forkScoped(build)" }
     ]
-  },
-  {
-    rule: Architecture.oldestNode,
-    holds: "sources run on the oldest supported Node",
-    bad: [
-      { "src/node/Node.ts": "const stack = new DisposableStack()" },
-      { "src/node/Node.ts": "using file = open()" },
-      { "src/node/Node.ts": "export const read = async () => { await using file = await open() }" }
-    ],
-    good: [{ "src/node/Node.ts": "const using = open()", "test/system/e2e/Up.test.ts": "using file = open()" }]
   },
   {
     rule: Architecture.deadFiles,

@@ -58,10 +58,11 @@ const pay = Effect.fnUntraced(function*(secret: string, { order: id, payment }: 
 
 const api = HttpApiBuilder.group(Api, "shop", (handlers) =>
   handlers
-    .handle("signUp", ({ payload }) =>
-      Effect.flatMap(Effect.orDie(signUp(payload)), (ok) => ok ? Effect.void : new Conflict()))
-    .handle("order", ({ payload }) =>
-      order(payload))
+    .handle(
+      "signUp",
+      ({ payload }) => Effect.flatMap(Effect.orDie(signUp(payload)), (ok) => ok ? Effect.void : new Conflict())
+    )
+    .handle("order", ({ payload }) => order(payload))
     .handle("orders", ({ headers }) => Effect.orDie(newestOrders(headers.user)))
     .handle("giveBack", ({ payload }) => giveBack(payload))
     .handle("pay", ({ headers, payload }) => pay(headers.secret, payload)))

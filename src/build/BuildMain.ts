@@ -129,11 +129,15 @@ const programs = async (): Promise<void> => {
   const entries = [Entries.command, ...Entries.gateway].map(inRoot)
   const vendor = Vendor.make({ root, dist, isPeer, entries, minify, plugins: [builtins, lineBreaks, Licenses.plugin] })
   const build = (entries: ReadonlyArray<string>, folder: string, startup: Chunks.Uses, parts?: Chunks.Library) =>
-    bundle(entries, { ...withPeers, plugins: [...carried(folder).plugins, vendor.record(inSource(startup))] }, {
-      chunkFileNames: `${folder}/chunk-[hash].js`,
-      codeSplitting: { groups: Chunks.groups(inSource(startup), parts) },
-      comments: { jsdoc: false, legal: true, annotation: false }
-    })
+    bundle(
+      entries,
+      { ...withPeers, plugins: [...carried(folder).plugins, vendor.record(inSource(startup))] },
+      {
+        chunkFileNames: `${folder}/chunk-[hash].js`,
+        codeSplitting: { groups: Chunks.groups(inSource(startup), parts) },
+        comments: { jsdoc: false, legal: true, annotation: false }
+      }
+    )
 
   // The library's parts divide the node too. Compiling it as one chunk leaves megabytes in the allocator.
   await build([Entries.command], "chunks", Chunks.command, libraryParts)
@@ -150,17 +154,21 @@ const library = async (): Promise<void> => {
   const plugins = [moduleUrls("lib"), builtins, portableRequire, Licenses.plugin]
   const groups = Chunks.groups(inSource(Chunks.embedded), libraryParts)
   // The install suite loads `Peers` to compare wire formats across Effect versions.
-  await bundle([...publicModules, "src/library/peers/Peers.ts"], { ...withPeers, plugins }, {
-    minify: "dce-only",
-    chunkFileNames: nameChunk,
-    codeSplitting: { groups },
-    // Editors read JSDoc from the declaration files.
-    comments: { jsdoc: false, legal: true, annotation: true },
-    sourcemap: true,
-    sourcemapExcludeSources: true,
-    sourcemapPathTransform: (source, map) =>
-      SourceMaps.sourcePath(dist, map, Path.relative(root, Path.resolve(Path.dirname(map), source)))
-  })
+  await bundle(
+    [...publicModules, "src/library/peers/Peers.ts"],
+    { ...withPeers, plugins },
+    {
+      minify: "dce-only",
+      chunkFileNames: nameChunk,
+      codeSplitting: { groups },
+      // Editors read JSDoc from the declaration files.
+      comments: { jsdoc: false, legal: true, annotation: true },
+      sourcemap: true,
+      sourcemapExcludeSources: true,
+      sourcemapPathTransform: (source, map) =>
+        SourceMaps.sourcePath(dist, map, Path.relative(root, Path.resolve(Path.dirname(map), source)))
+    }
+  )
 }
 
 /** Keeps the index files as plain re-exports, so that users' bundlers can tree-shake them. */

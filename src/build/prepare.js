@@ -1,6 +1,6 @@
 /** npm runs this after `npm ci` in a clone, which starts from its sources and needs nothing more, and in the temporary clone
  * that it makes a package of when somebody installs a git URL. Only there is anything built: Node runs no TypeScript below
- * `node_modules`. JavaScript, because it also runs where no Node of this repository was installed. */
+ * `node_modules`. This file is JavaScript, so that it also runs on an outdated Node. */
 if (process.env._PACOTE_NO_PREPARE_ !== undefined) {
   // npm before release 12 links the temporary clone into the global folder, where it installs nothing to build with
   if (process.env.npm_config_global === "true") {

@@ -36,8 +36,7 @@ process.exit()
 `
 
 /** In an ES module, `module.exports` needs a module to assign to. */
-const entryCode = (file: string): string =>
-  `globalThis.module = { exports: {} }
+const entryCode = (file: string): string => `globalThis.module = { exports: {} }
 const all = await import("./${Path.basename(file)}")
 export default all.default ?? all.config ?? globalThis.module.exports
 `

@@ -2,8 +2,9 @@
 
 /** Returns a statement that opens the inspector once per process. After a reload, the previous instance holds the port
  * until it stops, so the statement keeps trying. */
-export const opener = (port: number): string =>
-  `;globalThis[Symbol.for("shoal.inspector")] ??= (function open({ process, setTimeout }) {
+export const opener = (
+  port: number
+): string => `;globalThis[Symbol.for("shoal.inspector")] ??= (function open({ process, setTimeout }) {
   const probe = process.getBuiltinModule("node:net").createServer().unref()
   probe.on("error", () => setTimeout(open, 100, globalThis).unref())
   return probe.listen(${port}, "127.0.0.1", () =>

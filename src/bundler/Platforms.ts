@@ -51,19 +51,26 @@ const platforms: Record<Id, readonly [name: string, ...markers: ReadonlyArray<Ma
     ["package.json", /\bwrangler\S* pages (?:deploy|publish|dev)\b/],
     ["{,src/}{index,worker}.{js,ts}", fetchListener]
   ],
-  serverless: ["the Serverless Framework", ["serverless.{yml,yaml,json}"], [
-    "serverless.{,c,m}{js,ts}",
-    /\bprovider\b[^]*\bfunctions\b|\bfunctions\b[^]*\bprovider\b/
-  ]],
+  serverless: [
+    "the Serverless Framework",
+    ["serverless.{yml,yaml,json}"],
+    ["serverless.{,c,m}{js,ts}", /\bprovider\b[^]*\bfunctions\b|\bfunctions\b[^]*\bprovider\b/]
+  ],
   sam: ["AWS SAM", ["template.{yml,yaml,json}", /AWS::Serverless/], ["*.{yml,yaml}", /AWS::Serverless/]],
   openfaas: ["OpenFaaS", ["stack.{yml,yaml}", faasProvider], ["*.{yml,yaml}", faasProvider]],
-  netlify: ["Netlify", ["netlify.toml"], ["netlify/{,edge-}functions"], [
-    "functions/*.{js,mjs,ts}",
-    /^(?:(?:module\.)?exports\.|export\s+(?:const|(?:async\s+)?function)\s+)handler\b/m
-  ]],
-  vercel: ["Vercel", ["{vercel,now}.json"], ["vercel.{,m}{js,ts}", /^export const config\b/m], ["api"], [
-    ".vercelignore"
-  ]],
+  netlify: [
+    "Netlify",
+    ["netlify.toml"],
+    ["netlify/{,edge-}functions"],
+    ["functions/*.{js,mjs,ts}", /^(?:(?:module\.)?exports\.|export\s+(?:const|(?:async\s+)?function)\s+)handler\b/m]
+  ],
+  vercel: [
+    "Vercel",
+    ["{vercel,now}.json"],
+    ["vercel.{,m}{js,ts}", /^export const config\b/m],
+    ["api"],
+    [".vercelignore"]
+  ],
   google: [
     "Google Cloud",
     ["package.json", /@google-cloud\/functions-framework|gcloud (?:\w+ )?functions deploy/],

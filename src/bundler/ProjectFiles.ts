@@ -91,11 +91,7 @@ const addNamed = (module: string, usage: Usage.Usage, { cwd, modules, tree }: Op
     }
   }
 
-  const named = Usage.referencedPaths({ ...usage, paths }, {
-    module,
-    project: boundary,
-    bases
-  })
+  const named = Usage.referencedPaths({ ...usage, paths }, { module, project: boundary, bases })
   for (const { base, isCertain, path } of named) {
     if (isCertain) tree.addAll(path, options)
     else if (!tree.attempt(() => tree.addAll(path, options))) tree.unshipped.add(path)

@@ -2,11 +2,11 @@
 import { decode, encode } from "@jridgewell/sourcemap-codec"
 import type { OutputChunk } from "rolldown"
 
-const isPackage = (source: string): boolean => source.includes("node_modules/")
+const isPackage = (source: string | null): boolean => source?.includes("node_modules/") === true
 
 /** Shrinks the mappings by dropping symbol names. Consecutive segments on a line are also merged if they map to the
  * same file in `node_modules`. */
-export const thin = (mappings: string, sources: ReadonlyArray<string>): string => {
+export const thin = (mappings: string, sources: ReadonlyArray<string | null>): string => {
   const packages = sources.map(isPackage)
   return encode(
     decode(mappings).map((line) => {

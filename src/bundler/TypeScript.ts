@@ -22,11 +22,11 @@ export const strip = (source: Uint8Array): Effect.Effect<Uint8Array, string> =>
       stderr: true, // hides the ExperimentalWarning
       resourceLimits: { maxOldGenerationSizeMb: 256 }
     })
-    worker.on("message", (result: StripResult) =>
-      resume("code" in result ? Effect.succeed(new TextEncoder().encode(result.code)) : Effect.fail(result.problem)))
-    worker.on("error", (error) =>
-      resume(Effect.fail(error instanceof Error ? error.message : "the parser failed")))
-    return Effect.promise(() =>
-      worker.terminate()
+    worker.on(
+      "message",
+      (result: StripResult) =>
+        resume("code" in result ? Effect.succeed(new TextEncoder().encode(result.code)) : Effect.fail(result.problem))
     )
+    worker.on("error", (error) => resume(Effect.fail(error instanceof Error ? error.message : "the parser failed")))
+    return Effect.promise(() => worker.terminate())
   })

@@ -1,11 +1,9 @@
 #!/usr/bin/env node
 /** The CLI's entry point. It has no static imports, so that the version check runs even on an unsupported Node
  * version. */
-const [major = 0, minor = 0] = process.versions.node.split(".").map(Number)
-if (major < 22 || (major === 22 && minor < 19)) {
+if (parseInt(process.versions.node) < 26) {
   process.stderr.write(
-    `shoal: Node ${process.versions.node} is too old: 22.19 or newer is needed; ` +
-      "in a clone of the Shoal repository, run `npm ci` to install a supported version, then use `npx --no-install shoal`\n"
+    `shoal: Node ${process.versions.node} is too old: 26 or newer is needed; install one from https://nodejs.org\n`
   )
   process.exit(1)
 }

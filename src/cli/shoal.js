@@ -11,31 +11,18 @@ const fail = (message) => {
 
 const at = (path) => new URL(path, import.meta.url)
 const isClone = existsSync(at("./main.ts"))
-const [major, minor] = process.versions.node.split(".").map(Number)
 
 // Client commands are allowed on Windows, because only nodes need Unix sockets, process groups and directory fsync.
 if (process.platform === "win32" && ["up", "dev"].includes(process.argv[2])) {
   fail("nodes run on Linux and macOS; on Windows, use WSL 2: https://learn.microsoft.com/windows/wsl/install")
 }
 
-if (major < 22 || (major === 22 && minor < 19)) {
-  const remedy = isClone
-    ? "run `npm ci` in the clone to install a supported version, then use `npx --no-install shoal`"
-    : "install one from https://nodejs.org" + (process.platform === "linux"
-      ? `, or add one to your project with \`npm install node-linux-${process.arch}@26\`: \`npx --no-install shoal\` uses it`
-      : "")
-  fail(`Node ${process.versions.node} is too old: 22.19 or newer is needed; ${remedy}`)
-}
-
-// The CLI loads its modules through `module.registerHooks`.
-if (major === 23 && minor < 5) {
-  fail(`Node ${process.versions.node} lacks module hooks: use Node 22.19, or 24 or newer`)
-}
-
-// Any later Node 23 runs everything except the embedded job queue, whose SQLite calls it lacks.
-if (major === 23 && ["up", "dev", "service"].includes(process.argv[2])) {
-  process.stderr.write(
-    `shoal: warning: Node ${process.versions.node} cannot run the embedded job queue; use Node 22.19, or 24 or newer\n`
+if (parseInt(process.versions.node) < 26) {
+  const orLocally = process.platform === "linux" && !isClone
+    ? `, or add one to your project with \`npm install node-linux-${process.arch}@26\`: \`npx --no-install shoal\` uses it`
+    : ""
+  fail(
+    `Node ${process.versions.node} is too old: 26 or newer is needed; install one from https://nodejs.org${orLocally}`
   )
 }
 

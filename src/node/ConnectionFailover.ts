@@ -36,10 +36,13 @@ const makeFindBroken = Effect.gen(function*() {
   const { call } = yield* PeerClient.make(ClockRpc)
   const isSilent = (id: string) => Effect.isFailure(call({ id, within: probeMs }, (_) => _.ClockRead()))
   return ({ database, members }: Connections): Effect.Effect<Connections> =>
-    Effect.all({
-      members: Effect.filter(members.slice(0, maxMembers), isSilent, { concurrency: maxMembers }),
-      database: database ? Effect.isFailure(Effect.timeout(store.get("probe"), probeMs)) : Effect.succeed(false)
-    }, { concurrency: 2 })
+    Effect.all(
+      {
+        members: Effect.filter(members.slice(0, maxMembers), isSilent, { concurrency: maxMembers }),
+        database: database ? Effect.isFailure(Effect.timeout(store.get("probe"), probeMs)) : Effect.succeed(false)
+      },
+      { concurrency: 2 }
+    )
 })
 
 export const layerRpc = ConnectionRpc.toLayer(Effect.map(

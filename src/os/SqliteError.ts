@@ -36,10 +36,7 @@ const isBug = (cause: unknown): boolean =>
 /** Returns the error's message, with advice if the program is at fault. */
 export const explain = (cause: unknown): string => {
   const message = SystemError.messageOf(cause)
-  if (!isBug(cause)) return message
-
-  const { node } = process.versions
-  return node.startsWith("23.")
-    ? `${message}; Node.js ${node} lacks SQLite features, so use 22.19, or 24 or newer`
-    : `${message}; this is a bug in Shoal on Node.js ${node}, so please report it`
+  return isBug(cause)
+    ? `${message}; this is a bug in Shoal on Node.js ${process.versions.node}, so please report it`
+    : message
 }

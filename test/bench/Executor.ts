@@ -22,8 +22,10 @@ const startBare = (): Promise<{ readonly url: string; readonly stop: () => void 
   new Promise((resolve, reject) => {
     const child = spawn(process.execPath, ["-e", bareServer], { stdio: ["pipe", "pipe", "inherit"] })
     child.once("error", reject)
-    child.stdout.once("data", (port: Buffer) =>
-      resolve({ url: `http://127.0.0.1:${port.toString().trim()}/`, stop: () => child.stdin.end() }))
+    child.stdout.once(
+      "data",
+      (port: Buffer) => resolve({ url: `http://127.0.0.1:${port.toString().trim()}/`, stop: () => child.stdin.end() })
+    )
   })
 
 const spec = (memoryMb: number): Executor.StartSpec => ({

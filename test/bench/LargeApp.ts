@@ -16,8 +16,7 @@ import * as Builds from "./Builds.ts"
 import * as ProcessTree from "./functions/ProcessTree.ts"
 import { median, type Row, row } from "./Row.ts"
 
-const server = (text: string): string =>
-  `import { createServer } from "node:http"
+const server = (text: string): string => `import { createServer } from "node:http"
 const server = createServer((_, response) => response.end("${text}"))
 server.listen(process.env.PORT, () => console.log(server.address().port))\n`
 

@@ -127,8 +127,12 @@ it("rejects a dump without its COMMIT", async () => {
 })
 
 it("groups only statements that return nothing", () => {
-  const groups = [["INSERT a", "delete b"], ["SELECT c"], ["UPDATE d RETURNING e"], [`INSERT ${"f".repeat(40_000)}`], [
-    "INSERT g"
-  ]]
+  const groups = [
+    ["INSERT a", "delete b"],
+    ["SELECT c"],
+    ["UPDATE d RETURNING e"],
+    [`INSERT ${"f".repeat(40_000)}`],
+    ["INSERT g"]
+  ]
   expect(Sql.group(groups.flat())).toEqual(groups)
 })

@@ -6,8 +6,7 @@ afterAll(projects.close)
 
 const importing = (specifier: string) =>
   `import value from "${specifier}"\nexport default { fetch: () => new Response(value) }`
-const trying = (specifier: string) =>
-  `let value = "missing"
+const trying = (specifier: string) => `let value = "missing"
   try { value = (await import("${specifier}")).default } catch {}
   export default { fetch: () => new Response(value) }`
 const exporting = (text: string) => `export default "${text}"`

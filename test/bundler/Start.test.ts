@@ -208,10 +208,10 @@ describe("Start", () => {
       const bundled = yield* bundle(files, { tasks: ["node poll.js"], hasProcesses: true })
       assert.deepStrictEqual([bundled.command, ...startOf(bundled)], [null, undefined, undefined])
       assert.include(Project.pathsOf(bundled), "poll.js")
-      const same = yield* bundle({ ...files, ...starting("node poll.js") }, {
-        tasks: ["node poll.js"],
-        hasProcesses: true
-      })
+      const same = yield* bundle(
+        { ...files, ...starting("node poll.js") },
+        { tasks: ["node poll.js"], hasProcesses: true }
+      )
       assert.isNull(same.command)
     }).pipe(Effect.scoped))
 

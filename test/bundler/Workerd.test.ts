@@ -86,8 +86,9 @@ it("keeps the rows that refer to a table which a migration replaces", async () =
       "db",
       scripts.map((sql, at) => ({ name: `m${at}`, statements: Sql.split(sql) }))
     )
-  const rebuild = (where: string) =>
-    `PRAGMA foreign_keys=OFF; CREATE TABLE next (id PRIMARY KEY); INSERT INTO next SELECT id FROM users WHERE ${where};
+  const rebuild = (
+    where: string
+  ) => `PRAGMA foreign_keys=OFF; CREATE TABLE next (id PRIMARY KEY); INSERT INTO next SELECT id FROM users WHERE ${where};
     DROP TABLE users; ALTER TABLE next RENAME TO users; PRAGMA foreign_keys=ON`
   await migrate(
     `CREATE TABLE users (id PRIMARY KEY); CREATE TABLE posts (user REFERENCES users ON DELETE CASCADE);
@@ -225,11 +226,12 @@ it("matches the rules of _routes.json", () => {
 })
 
 it("logs a Worker's output and workerd's errors, but not its diagnostics", () => {
-  const lines = [{ level: "log", message: "a" }, { level: "info", source: "x", message: "b" }, {
-    level: "error",
-    source: "x",
-    message: "c"
-  }, null]
+  const lines = [
+    { level: "log", message: "a" },
+    { level: "info", source: "x", message: "b" },
+    { level: "error", source: "x", message: "c" },
+    null
+  ]
   expect(lines.map((line) => WorkerdLog.parse(JSON.stringify(line), "warn")))
     .toEqual([["info", "a"], undefined, ["error", "c"], ["warn", "null"]])
 })

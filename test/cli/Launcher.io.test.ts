@@ -48,17 +48,16 @@ describe("the command's launcher", () => {
   })
 
   it("explains how to replace an outdated Node, with or without a clone", () => {
-    const clone = runAmong({ "src/cli/main.ts": says("sources") }, "src/cli/shoal.js", "20.20.2")
+    const clone = runAmong({ "src/cli/main.ts": says("sources") }, "src/cli/shoal.js", "24.11.0")
     assert.strictEqual(clone.status, 1)
     assert.match(
       clone.stderr,
-      /^shoal: Node 20\.20\.2 is too old: 22\.19 or newer is needed; run `npm ci` in the clone.*\n$/
+      /^shoal: Node 24\.11\.0 is too old: 26 or newer is needed; install one from https:\/\/nodejs\.org\n$/
     )
-    const installed = runAmong({ "cli/main.js": says("package") }, "cli/shoal.js", "22.18.0")
+    const installed = runAmong({ "cli/main.js": says("package") }, "cli/shoal.js", "25.9.0")
     assert.strictEqual(installed.status, 1)
-    assert.match(installed.stderr, /^shoal: Node 22\.18\.0 is too old.*install one from https:\/\/nodejs\.org.*\n$/)
-    assert.notInclude(installed.stderr, "clone")
-    assert.strictEqual(runAmong({ "cli/main.js": says("package") }, "cli/shoal.js", "22.19.0").status, 0)
+    assert.match(installed.stderr, /^shoal: Node 25\.9\.0 is too old.*install one from https:\/\/nodejs\.org.*\n$/)
+    assert.strictEqual(runAmong({ "cli/main.js": says("package") }, "cli/shoal.js", "26.0.0").status, 0)
   })
 
   it("points to WSL when a node is started on Windows", () => {

@@ -66,11 +66,10 @@ const functions: typeof loaders = {
     "user.mjs": `export const handler = async (event) => ({ statusCode: 201, body: event.pathParameters.id })`,
     "page.js": `export default (req, res) => res.status(202).json(req.query)`,
     "function.json": json({
-      routes: [{ path: "/users/:id", file: "user.mjs", type: "lambda" }, {
-        path: "/page",
-        file: "page.js",
-        type: "vercel"
-      }]
+      routes: [
+        { path: "/users/:id", file: "user.mjs", type: "lambda" },
+        { path: "/page", file: "page.js", type: "vercel" }
+      ]
     })
   },
   site: {

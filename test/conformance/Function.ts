@@ -48,16 +48,19 @@ export const suiteWith = (name: string, { spec, streams }: Shape, { executor, lo
       const told = JSON.parse(reply.body)
       assert.match(told.header, /^1, ?2$/)
       assert.include(["shop.example:8443", "10.0.0.1:8080"], told.host)
-      assert.deepStrictEqual({ ...told, header: "", host: "" }, {
-        method: "PATCH",
-        path: "/echo",
-        query: "?a=1&a=%C3%BC+x",
-        host: "",
-        header: "",
-        cookie: "c=3; d=4",
-        client: "192.0.2.7",
-        body: "bödy"
-      })
+      assert.deepStrictEqual(
+        { ...told, header: "", host: "" },
+        {
+          method: "PATCH",
+          path: "/echo",
+          query: "?a=1&a=%C3%BC+x",
+          host: "",
+          header: "",
+          cookie: "c=3; d=4",
+          client: "192.0.2.7",
+          body: "bödy"
+        }
+      )
       assert.isAtLeast(reply.trailer.execMs ?? -1, 0)
     })
 

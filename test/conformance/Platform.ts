@@ -173,9 +173,12 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
 
   it("has typed errors, which quote no value", async () => {
     const errors = await json("shop/errors")
-    expect(errors).toMatchObject([{ reason: "not-found" }, { reason: "bad-request" }, { code: "unbound" }, {
-      code: "schema"
-    }])
+    expect(errors).toMatchObject([
+      { reason: "not-found" },
+      { reason: "bad-request" },
+      { code: "unbound" },
+      { code: "schema" }
+    ])
     expect(JSON.stringify(errors)).not.toContain("hunter2")
   })
 

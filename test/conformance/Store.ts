@@ -59,10 +59,17 @@ export const suiteWith = <E>(name: string, store: Layer.Layer<Store.Store, E>): 
         const paths = contents.map((_, i) => `many/${i}`)
         for (const [i, content] of contents.entries()) yield* files.replace(paths[i] ?? "", content)
         const found: Array<unknown> = []
-        yield* Store.readEach(files, [...paths, "many/none", "../many"], (path, read) =>
-          Effect.sync(() =>
-            void found.push([path, Result.isSuccess(read) ? Option.getOrUndefined(read.success) : read.failure.reason])
-          ))
+        yield* Store.readEach(
+          files,
+          [...paths, "many/none", "../many"],
+          (path, read) =>
+            Effect.sync(() =>
+              void found.push([
+                path,
+                Result.isSuccess(read) ? Option.getOrUndefined(read.success) : read.failure.reason
+              ])
+            )
+        )
         const expected = contents.map((content, i) => [paths[i], content])
         assert.deepStrictEqual(found, [...expected, ["many/none", undefined], ["../many", "Path"]])
       }))

@@ -9,13 +9,10 @@ import * as SiteRedirects from "../../src/contract/SiteRedirects.ts"
 const files = new Set(["/index.html", "/old.html", "/docs/index.html", "/404.html", "/de/404.html", "/gone.html"])
 
 const resolve = (redirects: string, url: string) =>
-  SiteIndex.resolve({ files, settings: SiteIndex.parseSettings({ redirects, headers: "" }) }, {
-    path: SiteIndex.pathOf(url),
-    url,
-    hasSlash: url.endsWith("/"),
-    acceptsHtml: true,
-    spa: false
-  })
+  SiteIndex.resolve(
+    { files, settings: SiteIndex.parseSettings({ redirects, headers: "" }) },
+    { path: SiteIndex.pathOf(url), url, hasSlash: url.endsWith("/"), acceptsHtml: true, spa: false }
+  )
 
 /** Returns a function that joins pseudorandom pieces. */
 const generator = (seed: number) => {

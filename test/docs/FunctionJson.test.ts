@@ -26,11 +26,10 @@ const isValid = (value: unknown): boolean => {
 
 describe("the function.json reference and JSON Schema", () => {
   it("are up to date", () => {
-    assert.sameMembers([...files.keys()], [
-      "docs/reference/function-json.md",
-      "docs/function.schema.json",
-      "docs/project.schema.json"
-    ])
+    assert.sameMembers(
+      [...files.keys()],
+      ["docs/reference/function-json.md", "docs/function.schema.json", "docs/project.schema.json"]
+    )
     for (const [file, text] of files) assert.strictEqual(read(file), text, `${file}: run \`npm run docs\``)
   })
 

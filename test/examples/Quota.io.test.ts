@@ -8,8 +8,8 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { freePort } from "../system/hosting/Calls.ts"
 import { waitUntil } from "../tools/Waiting.ts"
 import * as Example from "./Example.ts"
-import * as Stalls from "./Stalls.ts"
 import type { Period } from "./Stalls.ts"
+import * as Stalls from "./Stalls.ts"
 
 interface Member {
   readonly name: string

@@ -29,10 +29,15 @@ const OrdersApi = HttpApi.make("orders").add(
 
 const OrdersLive = HttpApiBuilder.group(OrdersApi, "orders", (handlers) =>
   handlers
-    .handle("find", ({ params: { id } }) =>
-      id === 1 ? Effect.succeed({ id, item: "tea", by: "test" }) : Effect.fail(new Unknown({ id })))
-    .handle("place", ({ payload: { item } }) =>
-      Effect.map(Functions.Call, ({ callId }) => ({ id: 2, item, by: callId }))))
+    .handle(
+      "find",
+      ({ params: { id } }) =>
+        id === 1 ? Effect.succeed({ id, item: "tea", by: "test" }) : Effect.fail(new Unknown({ id }))
+    )
+    .handle(
+      "place",
+      ({ payload: { item } }) => Effect.map(Functions.Call, ({ callId }) => ({ id: 2, item, by: callId }))
+    ))
 
 class Orders extends RpcGroup.make(
   Rpc.make("Find", { payload: { id: Schema.Finite }, success: Order, error: Unknown }),

@@ -55,8 +55,7 @@ describe("bundled Effect functions", () => {
 
 describe("the option bundle", () => {
   it("gives each instance new modules, follows edits, and leaves nothing behind", async () => {
-    const code = (step: number) =>
-      `let calls = 0
+    const code = (step: number) => `let calls = 0
       process.on("SIGTERM", () => {})
       globalThis.Headers = class extends Headers {}
       Object.defineProperty(globalThis, "Response", { value: class extends Response {} })

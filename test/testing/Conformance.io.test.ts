@@ -110,16 +110,16 @@ describe("A member", () => {
       yield* driver.until(Effect.map(a.run(peers), (all) => all.filter(({ serves }) => serves.length > 0).length === 2))
       const owners = yield* a.run(Effect.scoped(Effect.gen(function*() {
         const { forKey, ownerOf } = yield* PeerRpc.router("who", Who)
-        return yield* Effect.forEach("abcdefghijkl", (key) =>
-          Effect.all([Effect.map(ownerOf(key), Option.getOrThrow), forKey(key).Who()]))
+        return yield* Effect.forEach(
+          "abcdefghijkl",
+          (key) => Effect.all([Effect.map(ownerOf(key), Option.getOrThrow), forKey(key).Who()])
+        )
       })))
       for (const [predicted, actual] of owners) {
         assert.strictEqual(predicted.id, actual)
       }
       assert.strictEqual(
-        new Set(owners.map(([, actual]) =>
-          actual
-        )).size,
+        new Set(owners.map(([, actual]) => actual)).size,
         2
       )
     }))

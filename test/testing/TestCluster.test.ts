@@ -67,8 +67,10 @@ const watch = (lines: Array<string>) =>
     const note = (text: string) =>
       Effect.clockWith((clock) => Effect.map(clock.monotonicTimeNanos, (at) => void lines.push(`${at} ${id} ${text}`)))
     yield* Effect.forkScoped(
-      Stream.runForEach(membership.changes, (change) =>
-        note(`${change._tag} ${"member" in change ? change.member.id : ""}`))
+      Stream.runForEach(
+        membership.changes,
+        (change) => note(`${change._tag} ${"member" in change ? change.member.id : ""}`)
+      )
     )
   }))
 

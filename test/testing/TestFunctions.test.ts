@@ -31,10 +31,10 @@ describe("the platform under TestFunctions", () => {
 })
 
 const open = async (handler: object, settings = {}, options: TestFunctions.Options = {}) => {
-  const functions = await TestFunctions.start({ app: { handler, kv: ["DATA"], ...settings } }, {
-    silent: true,
-    ...options
-  })
+  const functions = await TestFunctions.start(
+    { app: { handler, kv: ["DATA"], ...settings } },
+    { silent: true, ...options }
+  )
   onTestFinished(functions.close)
   return functions
 }
@@ -179,9 +179,11 @@ describe("TestFunctions.start", () => {
   })
 
   it("sends other requests to a mock", async () => {
-    const functions = await start(() => fetch("https://mail.invalid/send"), {}, {
-      fetch: ({ url }) => new Response(url)
-    })
+    const functions = await start(
+      () => fetch("https://mail.invalid/send"),
+      {},
+      { fetch: ({ url }) => new Response(url) }
+    )
     expect(await (await functions.fetch("app")).text()).toBe("https://mail.invalid/send")
   })
 

@@ -74,29 +74,31 @@ const resolve = (file: string, specifier: string): string | undefined =>
   /^\.\.?\//.test(specifier) ? Path.posix.join(Path.posix.dirname(file), specifier) : undefined
 
 /** Builds a rule that runs `check` on every import in src. */
-const eachImport = (
-  check: (at: { readonly file: string; readonly specifier: string; readonly lazy: boolean }) => string | undefined
-): Rule =>
-(files) =>
-  inSrc(files).flatMap(([file, text]) =>
-    parse(text).imports.flatMap((found) => {
-      const violation = check({ file, ...found })
-      return violation === undefined ? [] : [`${file}: imports ${found.specifier}: ${violation}`]
-    })
-  )
+const eachImport =
+  (
+    check: (at: { readonly file: string; readonly specifier: string; readonly lazy: boolean }) => string | undefined
+  ): Rule =>
+  (files) =>
+    inSrc(files).flatMap(([file, text]) =>
+      parse(text).imports.flatMap((found) => {
+        const violation = check({ file, ...found })
+        return violation === undefined ? [] : [`${file}: imports ${found.specifier}: ${violation}`]
+      })
+    )
 
-const eachNode = (
-  scope: (file: string) => boolean,
-  check: (node: Node, file: string) => string | undefined
-): Rule =>
-(files) =>
-  [...files].filter(([file]) => scope(file)).flatMap(([file, text]) => {
-    const source = parse(text)
-    return source.nodes.flatMap((node) => {
-      const violation = check(node, file)
-      return violation === undefined ? [] : [`${file}: line ${source.lineOf(node)}: ${violation}`]
+const eachNode =
+  (
+    scope: (file: string) => boolean,
+    check: (node: Node, file: string) => string | undefined
+  ): Rule =>
+  (files) =>
+    [...files].filter(([file]) => scope(file)).flatMap(([file, text]) => {
+      const source = parse(text)
+      return source.nodes.flatMap((node) => {
+        const violation = check(node, file)
+        return violation === undefined ? [] : [`${file}: line ${source.lineOf(node)}: ${violation}`]
+      })
     })
-  })
 
 export const parses: Rule = (files) =>
   [...files].flatMap(([file, text]) => parse(text).errors.map((error) => `${file}: ${error}`))
@@ -327,7 +329,9 @@ const testSwitch = (node: Node): string | undefined => {
 export const wholeTests: Rule = eachNode((file) => file.startsWith("test/"), (node) => {
   const found = testSwitch(node)
   if (found !== undefined) return `${found}: every test runs, once, or is deleted`
-  if (node.type !== "MemberExpression" || rootOf(node["object"]) !== "vi" || !isNode(node["property"])) return undefined
+  if (node.type !== "MemberExpression" || rootOf(node["object"]) !== "vi" || !isNode(node["property"])) {
+    return undefined
+  }
   return ["mock", "doMock"].includes(String(node["property"]["name"])) ? "vi.mock: fakes are layers" : undefined
 })
 
@@ -406,17 +410,6 @@ export const supervision: Rule = (files) =>
         : []
     }
   )
-
-/** The oldest supported Node version lacks `using` and its classes, which share their typings with `Symbol.dispose`. */
-export const oldestNode: Rule = eachNode(
-  (file) => file.startsWith("src/"),
-  ({ kind, name, type }) =>
-    type === "VariableDeclaration" && typeof kind === "string" && kind.endsWith("using")
-      ? "Node 22 does not understand `using`"
-      : type === "Identifier" && /^(?:(?:Async)?DisposableStack|SuppressedError)$/.test(String(name))
-      ? `Node 22 lacks ${String(name)}`
-      : undefined
-)
 
 /** `class X extends Context.Service<X, …>()("shoal/<area>/X")`, and the same for `Context.Reference`. A key is public,
  * so it keeps its area when its file moves. */

@@ -23,13 +23,18 @@ const sources = (path: string): ReadonlyArray<string> => {
 }
 
 const formatter = createFromBuffer(Fs.readFileSync(getPath()))
-formatter.setConfig({ indentWidth: 2, lineWidth: 120, newLineKind: "lf", useTabs: false }, {
-  semiColons: "asi",
-  quoteStyle: "alwaysDouble",
-  trailingCommas: "never",
-  operatorPosition: "maintain",
-  "arrowFunction.useParentheses": "force"
-})
+formatter.setConfig(
+  { indentWidth: 2, lineWidth: 120, newLineKind: "lf", useTabs: false },
+  {
+    semicolons: "asi",
+    quoteStyle: "alwaysDouble",
+    trailingCommas: "never",
+    operatorPosition: "maintain",
+    "arrowFunction.useParentheses": "force"
+  }
+)
+const [problem] = formatter.getConfigDiagnostics()
+if (problem !== undefined) throw new Error(`${problem.propertyName}: ${problem.message}`)
 
 const wrong: Array<string> = []
 /** Programs written for earlier releases, which must not be edited. */

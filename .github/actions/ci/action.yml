@@ -32,7 +32,7 @@ runs:
           --volume "$RUNNER_TEMP/cache:/cache" --env XDG_CACHE_HOME=/cache --env npm_config_cache=/cache/npm \
           --volume "$RUNNER_TEMP/results:/shoal/.ci/results" \
           ${MAMBA_EXE:+--volume "$MAMBA_EXE:/usr/local/bin/micromamba:ro"} \
-          node:24-bookworm bash -ec 'cp -rT /source /shoal; /shoal/.ci/run $ARGUMENTS'
+          node:26-bookworm bash -ec 'cp -rT /source /shoal; /shoal/.ci/run $ARGUMENTS'
     - name: Keep the logs
       if: always()
       uses: actions/upload-artifact@v4

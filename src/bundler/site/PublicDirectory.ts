@@ -75,12 +75,10 @@ const select = async (
   }
   const blocked = [...sources.keys()].filter((path) => isBlocked(path) && !tools.includes(path))
   for (const path of [...tools, ...blocked]) sources.delete(path)
-  const code = ServerCheck.check({ ...candidates, unlisted: [...candidates.unlisted, ...tools, ...blocked] }, {
-    paths: [...sources.keys()],
-    isBuilt: !holdsCode,
-    handlers: pathsOf(handlers),
-    imports: pathsOf(imports)
-  })
+  const code = ServerCheck.check(
+    { ...candidates, unlisted: [...candidates.unlisted, ...tools, ...blocked] },
+    { paths: [...sources.keys()], isBuilt: !holdsCode, handlers: pathsOf(handlers), imports: pathsOf(imports) }
+  )
   const others = code.filter(({ path }) => !handlers.includes(sources.get(path) ?? ""))
   for (const { path } of code) sources.delete(path)
   GeneratedFiles.check(candidates, { paths: [...sources.keys()], hasCode: true })
@@ -116,10 +114,10 @@ export const make = async (project: Project): Promise<PublicDirectory> => {
   const isRouted = (target: string): boolean => RouteTable.methods.some((method) => table(method, target) !== undefined)
   Site.refusePasswords(Path.join(output ?? directory, "_headers"), own.headers)
   Site.refusePasswords(Path.join(directory, "function.json"), Routing.headerLines(routing).join("\n"))
-  const rules = Site.checkRules({ output: output ?? directory, own, paths: [...sources.keys()], isRouted }, {
-    directory,
-    rules: routing.headersForFiles === true ? routing : { ...routing, headers: undefined }
-  })
+  const rules = Site.checkRules(
+    { output: output ?? directory, own, paths: [...sources.keys()], isRouted },
+    { directory, rules: routing.headersForFiles === true ? routing : { ...routing, headers: undefined } }
+  )
   for (const path of rules.hidden) {
     sources.delete(path)
     decisions.push({ path, rule: "protected" })

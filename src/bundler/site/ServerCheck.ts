@@ -83,10 +83,13 @@ export const review = (candidates: PublicTree.PublicTree, content: Content): Rev
   const databases = paths.filter((path) => isDatabase(path) && !isNamed(path))
   if (suspects.length === 0 && databases.length === 0) return { withheld: decisions }
 
-  const links = SiteLinks.find({ ...files, paths: new Set(paths) }, {
-    isServer: (path) => kinds.has(path) || own.has(path),
-    rendered: suspects.filter(ServerSource.isScript).map(files.read)
-  })
+  const links = SiteLinks.find(
+    { ...files, paths: new Set(paths) },
+    {
+      isServer: (path) => kinds.has(path) || own.has(path),
+      rendered: suspects.filter(ServerSource.isScript).map(files.read)
+    }
+  )
   const isLoaded = (path: string): boolean =>
     kinds.get(path) !== "server" && !handlers.includes(path) &&
     (ServerSource.isScript(path) || kinds.has(path) ? links.executed : links.named).has(path)

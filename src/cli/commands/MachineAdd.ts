@@ -151,9 +151,6 @@ const inspect = Effect.fnUntraced(function*(flags: Flags, connect: Tunnel.Connec
     () => Effect.void
   )
   const node = MachinePlan.chooseNode(input, { local: process.versions.node, wanted })
-  if (!MachinePlan.isSupportedNode(node.version)) {
-    return yield* usage(`--node-version: required, because nodes cannot use this computer's Node.js ${node.version}`)
-  }
   const keys = yield* chooseKeys(yield* KeyOption.read(flags, env, file?.values), peer?.survey.keys ?? own.keys)
   return { flags, connect, login, link, peer, own, plan, node, keys, others }
 })

@@ -53,9 +53,9 @@ export const describe = ({ outdated, unconfirmed }: Rotation): string => {
 /** How long to wait without progress. It allows for a successor that fails once, and then starts just in time. */
 const patienceMs = (rotation: Rotation | undefined): number =>
   marginMs + 2 * (rotation?.outdated ?? []).reduce(
-      (longest, { startupMs }) => Math.max(longest, startupMs),
-      Lifecycle.startupMs()
-    )
+    (longest, { startupMs }) => Math.max(longest, startupMs),
+    Lifecycle.startupMs()
+  )
 
 /** Records the fewest outdated instances that each node has reported, and returns whether any node improved. A node
  * whose count goes up and down, or that answers only at times, therefore cannot keep the command waiting forever. */

@@ -11,9 +11,11 @@ const gradual = toggle("gradual", "Keep each instance until its successor is rea
 const set = Command.make("set", { name, gradual, ...client }, (flags) => runClient(flags, load, (_) => _.set(flags)))
   .pipe(
     Command.withDescription("Create or rotate a secret, reading its value from stdin or a prompt"),
-    Command.withExamples([{ command: "shoal secret set DATABASE_URL" }, {
-      command: "shoal secret set SIGNING_KEY < key.pem"
-    }, { command: "shoal secret set DATABASE_URL --gradual" }])
+    Command.withExamples([
+      { command: "shoal secret set DATABASE_URL" },
+      { command: "shoal secret set SIGNING_KEY < key.pem" },
+      { command: "shoal secret set DATABASE_URL --gradual" }
+    ])
   )
 
 const list = Command.make("list", client, (flags) => runClient(flags, load, (_) => _.list(flags))).pipe(

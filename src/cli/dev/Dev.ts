@@ -436,11 +436,16 @@ const fetchSnapshot = (nodes: ReadonlyArray<Node>): Effect.Effect<DevView.Snapsh
   Effect.gen(function*() {
     for (const node of nodes) {
       const [url, timeout] = [server(node), "1 second"] as const
-      const seen = yield* Effect.result(Effect.all({
-        members: AdminClient.call(url, "GET /system/members", { reads: Report.Members, timeout }),
-        status: status(url),
-        functions: AdminClient.call(url, "GET /system/functions", { reads: Report.Functions, timeout })
-      }, { concurrency: "unbounded" }))
+      const seen = yield* Effect.result(
+        Effect.all(
+          {
+            members: AdminClient.call(url, "GET /system/members", { reads: Report.Members, timeout }),
+            status: status(url),
+            functions: AdminClient.call(url, "GET /system/functions", { reads: Report.Functions, timeout })
+          },
+          { concurrency: "unbounded" }
+        )
+      )
       if (Result.isFailure(seen)) continue
       const release = seen.success.status.releases === true
         ? yield* Effect.option(AdminClient.call(url, "GET /system/release", { reads: Schemas.ReleaseStatus, timeout }))

@@ -36,8 +36,11 @@ const seconds: Table = { ms: 0.001, s: 1, m: 60, h: 3600 }
 /** Parses a number of seconds, or a duration such as `1m30s`. Returns NaN for anything else. */
 export const toMillis = (text = ""): number =>
   /^(?:\d+(?:\.\d+)?(?:ms|s|m|h))+$|^\d+$/.test(text)
-    ? 1000 * [...text.matchAll(/([\d.]+)([a-z]*)/g)].reduce((sum, [, count, unit]) =>
-      sum + Number(count) * Number(seconds[unit || "s"]), 0)
+    ? 1000 *
+      [...text.matchAll(/([\d.]+)([a-z]*)/g)].reduce(
+        (sum, [, count, unit]) => sum + Number(count) * Number(seconds[unit || "s"]),
+        0
+      )
     : NaN
 
 /** Parses a size such as `512`, `256Mi` or `2GB`. Returns NaN for anything else. */

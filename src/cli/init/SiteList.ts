@@ -33,12 +33,10 @@ export const add = (draft: Draft, reach: Inspection.Reach): void => {
     PublicTree.sourcesOf(candidates).keys(),
     (path) => isTool(path) ? "tools" : "paths"
   )
-  const { doubt } = ServerCheck.review({ ...candidates, unlisted: [...candidates.unlisted, ...tools] }, {
-    paths,
-    isBuilt: !holdsCode,
-    handlers: handlers.map(relative),
-    imports: imports.map(relative)
-  })
+  const { doubt } = ServerCheck.review(
+    { ...candidates, unlisted: [...candidates.unlisted, ...tools] },
+    { paths, isBuilt: !holdsCode, handlers: handlers.map(relative), imports: imports.map(relative) }
+  )
   if (doubt === undefined) return
 
   fields.public = doubt.entries

@@ -75,7 +75,7 @@ const packageFiles = (test: string, devDependencies?: object, dependencies?: obj
     type: "module",
     scripts: { typecheck: "tsc", test },
     dependencies,
-    devDependencies: { "@types/node": ">=22", typescript: ">=5.9", ...devDependencies }
+    devDependencies: { "@types/node": ">=26", typescript: ">=5.9", ...devDependencies }
   }),
   "tsconfig.json": json({
     compilerOptions: {

@@ -92,11 +92,10 @@ const toRelease = (read: Effect.Effect<Package.Package, { readonly message: stri
         ...archive,
         version,
         /** The file that the launcher loads, which is the one that the unit names. */
-        entry: [entry.replace(/shoal\.js$/, "main.js"), "dist/cli/main.js"].find((main) =>
-          files.some(({ path }) =>
-            path === main
-          )
-        ) ?? entry
+        entry:
+          [entry.replace(/shoal\.js$/, "main.js"), "dist/cli/main.js"].find((main) =>
+            files.some(({ path }) => path === main)
+          ) ?? entry
       }))
   )
 

@@ -220,7 +220,7 @@ export const make = (input: Input): Result.Result<Plan, CommandError | UsageErro
     return { values: join.length === 0 ? values : { ...values, join }, config, address, isChanged }
   })
 
-export const isSupportedNode = (version: string): boolean => !isNewer("22.19.0", version) && !version.startsWith("23.")
+export const isSupportedNode = (version: string): boolean => parseInt(version) >= 26
 
 export const nodeFolder = (version: string): string => `${root}/node/v${version}`
 

@@ -17,12 +17,12 @@ export interface Flags extends Archives.NodeSource {
 export const wanted = Effect.fnUntraced(function*({ nodeArchive, nodeVersion }: Flags) {
   const archived = /^node-v(.+)-linux-\w+\.tar\.gz$/.exec(Path.basename(nodeArchive ?? ""))?.[1]
   if (nodeArchive !== undefined && archived === undefined) {
-    return yield* usage("--node-archive: expected an official file name, such as node-v24.11.0-linux-x64.tar.gz")
+    return yield* usage("--node-archive: expected an official file name, such as node-v26.15.1-linux-x64.tar.gz")
   }
   const version = nodeVersion?.replace(/^v/, "") ?? archived
   return version === undefined || /^\d+\.\d+\.\d+$/.test(version) && MachinePlan.isSupportedNode(version)
     ? version
-    : yield* usage(`Node.js ${version} is not supported; give a full version from 22.19.0 on, other than 23`)
+    : yield* usage(`Node.js ${version} is not supported; give a full version from 26.0.0 on`)
 })
 
 /** Restarts the machines that run another version, one at a time. Returns their names. */

@@ -51,14 +51,17 @@ export const lock = (links: ReadonlyArray<Ssh.Link>) =>
   Effect.forEach(
     links,
     (link) =>
-      Effect.catchIf(Ssh.hold(link, Scripts.lock), ({ message }) =>
-        message.includes(Scripts.busy), () =>
-        new CommandError({
-          reason: "busy",
-          retryable: true,
-          message: `another \`shoal machine\` command is using ${link.destination}; nothing was changed`,
-          remedy: "Wait until it has finished. A command that lost its connection gives way within a minute."
-        })),
+      Effect.catchIf(
+        Ssh.hold(link, Scripts.lock),
+        ({ message }) => message.includes(Scripts.busy),
+        () =>
+          new CommandError({
+            reason: "busy",
+            retryable: true,
+            message: `another \`shoal machine\` command is using ${link.destination}; nothing was changed`,
+            remedy: "Wait until it has finished. A command that lost its connection gives way within a minute."
+          })
+      ),
     { discard: true }
   )
 

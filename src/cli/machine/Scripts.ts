@@ -26,8 +26,7 @@ export interface Setup {
 const shoal = (program: Program, ...args: ReadonlyArray<string>): string => [...program, ...args].map(quote).join(" ")
 
 /** Prints `NAME=BASE64` lines for `Survey.parse`, and changes nothing. `peer` is the address of another member. */
-export const survey = (peer: string | undefined): string =>
-  `# survey
+export const survey = (peer: string | undefined): string => `# survey
 say() { n=$1; shift; echo "$n=$("$@" 2>/dev/null | base64 | tr -d '\\n')"; }
 manifest() { d=$1; while d=\${d%/*}; [ -n "$d" ] && [ ! -f "$d/package.json" ]; do :; done; echo "$d"; cat "$d/package.json"; }
 set -- $(sed -n 's/^ExecStart=//p' /etc/systemd/system/${service} 2>/dev/null) "" ""
@@ -54,8 +53,9 @@ say missing sh -c 'for each in tar gzip flock; do command -v $each >/dev/null ||
 ${peer === undefined ? "" : `say route ip -o route get ${quote(peer)}`}`
 
 /** Installs the system packages that are missing. Official Node.js builds need libatomic. */
-export const packages = ({ isolation, node }: { readonly isolation: boolean; readonly node: boolean }): string =>
-  `# packages
+export const packages = (
+  { isolation, node }: { readonly isolation: boolean; readonly node: boolean }
+): string => `# packages
 deb= rpm=
 ${isolation ? "command -v bwrap >/dev/null || deb=bubblewrap rpm=bubblewrap" : ""}
 ${node ? `ldconfig -p | grep -q libatomic.so.1 || deb="$deb libatomic1" rpm="$rpm libatomic"` : ""}
@@ -82,8 +82,7 @@ fi`
 export const unpack = (
   folder: string,
   { sha256, test }: { readonly sha256: string; readonly test: string | undefined }
-): string =>
-  `# unpack
+): string => `# unpack
 to=${quote(folder)}
 mkdir -p "\${to%/*}"
 new=$(mktemp -d ${root}/.upload-XXXXXX)
@@ -115,8 +114,7 @@ while timeout 60 sh -c 'read -r _'; do :; done`
 export const findMissing = (paths: ReadonlyArray<string>): string =>
   `# paths\nfor path in ${paths.map(quote).join(" ")}; do [ -e "$path" ] || printf '%s\\n' "$path"; done`
 
-export const validate = ({ program, settings }: Setup): string =>
-  `# validate
+export const validate = ({ program, settings }: Setup): string => `# validate
 file=$(mktemp /etc/shoal/.check-XXXXXX)
 trap 'rm -f "$file"' EXIT
 printf %s ${quote(settings)} >"$file"
@@ -162,15 +160,13 @@ export const prune = (node: string): string =>
   `# prune\nfor old in ${root}/node/v*; do [ "$old/bin/node" = ${quote(node)} ] || rm -rf "$old"; done`
 
 /** Stores the archive on stdin next to `file`, under a name that a release source ignores. */
-export const stage = (file: string, sha256: string): string =>
-  `# stage
+export const stage = (file: string, sha256: string): string => `# stage
 file=${quote(file)}; mkdir -p "\${file%/*}"; cat >"$file.part"
 [ "$(sha256sum <"$file.part")" = "${sha256}  -" ] || { echo "the upload is incomplete" >&2; exit 1; }
 sync "$file.part"`
 
 /** Puts the staged archive in place. Nodes keep their own copy of the previous release, so earlier offers are deleted. */
-export const offer = (file: string): string =>
-  `# offer
+export const offer = (file: string): string => `# offer
 file=${quote(file)}; mv "$file.part" "$file"
 for old in ${offers}/*; do [ "$old" = "$file" ] || rm -f "$old"; done`
 
@@ -197,8 +193,7 @@ export const createToken = (program: Program, name: string, http: string): strin
 
 /** Stops the node, which hands over its data and leaves. Prints a line for anything that it left behind, because the
  * other members cannot know of a job that they never received. */
-export const uninstall = (program: Program): string =>
-  `# uninstall
+export const uninstall = (program: Program): string => `# uninstall
 ${shoal(program, "service", "uninstall")} >/dev/null
 [ ! -e ${dataDir}/running ] || echo "the node did not finish its shutdown"
 cat ${dataDir}/left-behind 2>/dev/null || :`

@@ -61,11 +61,15 @@ const plot = (values: ReadonlyArray<number | null>, format: (value: number) => s
 }
 
 const plotHour = ({ minutes }: History, style: Table.Style): string =>
-  Table.render([`LAST ${minutes.length} MIN`, "PER MINUTE"], [
-    ["calls", plot(minutes.map(({ calls }) => calls), String)],
-    ["errors", plot(minutes.map(({ errors }) => errors), String)],
-    ["median", plot(minutes.map(({ p50Ms }) => p50Ms), duration)]
-  ], style)
+  Table.render(
+    [`LAST ${minutes.length} MIN`, "PER MINUTE"],
+    [
+      ["calls", plot(minutes.map(({ calls }) => calls), String)],
+      ["errors", plot(minutes.map(({ errors }) => errors), String)],
+      ["median", plot(minutes.map(({ p50Ms }) => p50Ms), duration)]
+    ],
+    style
+  )
 
 const formatTime = (iso: string): string => `${iso.slice(0, 19).replace("T", " ")}Z`
 

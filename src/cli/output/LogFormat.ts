@@ -8,10 +8,11 @@ const value = /=("(?:[^"\\]|\\.)*"|[^ ]*)/gs
 /** Escapes control characters. Logfmt only interprets escapes inside quotes, so the affected values are also quoted. */
 const escape = (line: string): string =>
   line.search(control) === -1 ? line : line
-    .replace(value, (field, text: string) =>
-      text.startsWith("\"") || text.search(control) === -1 ? field : `=${JSON.stringify(text)}`)
-    .replace(control, (character) =>
-      `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`)
+    .replace(
+      value,
+      (field, text: string) => text.startsWith("\"") || text.search(control) === -1 ? field : `=${JSON.stringify(text)}`
+    )
+    .replace(control, (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`)
 
 const field = /(?<=^| )([^ =]+)=(?:"(?:[^"\\]|\\.)*"|[^ ]*)/gs
 const reservedKeys: ReadonlySet<string> = new Set(["timestamp", "level", "fiber", "message"])

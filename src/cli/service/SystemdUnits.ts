@@ -62,8 +62,10 @@ const writablePaths = ({ grants = [] }: Settings): string =>
 const upFlags = "--config ${CREDENTIALS_DIRECTORY}/node.json " +
   "--key-file ${CREDENTIALS_DIRECTORY}/cluster.key --data-dir ${STATE_DIRECTORY}"
 
-const serviceUnit = (command: ReadonlyArray<string>, settings: Settings): string =>
-  `# Runs one node. \`systemctl restart\` waits until it is ready, so you can restart machines one after another.
+const serviceUnit = (
+  command: ReadonlyArray<string>,
+  settings: Settings
+): string => `# Runs one node. \`systemctl restart\` waits until it is ready, so you can restart machines one after another.
 [Unit]
 Description=Shoal node
 Requires=shoal.socket
@@ -126,8 +128,10 @@ ${settings.isolation === "required" ? isolationOverrides + writablePaths(setting
 WantedBy=multi-user.target
 `
 
-const socketUnit = (name: string, address: Endpoint.Endpoint): string =>
-  `# systemd holds the --${name} port open, so that requests queue while the node restarts.
+const socketUnit = (
+  name: string,
+  address: Endpoint.Endpoint
+): string => `# systemd holds the --${name} port open, so that requests queue while the node restarts.
 [Socket]
 ListenStream=${address.host === "" ? address.port : Endpoint.format(address)}
 FileDescriptorName=${name}

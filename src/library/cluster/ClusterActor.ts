@@ -24,8 +24,8 @@ import { Membership } from "../membership/Membership.ts"
 import type * as Peers from "../peers/Peers.ts"
 import type { Run } from "../swim/Member.ts"
 import type { Busy } from "./ClusterError.ts"
-import * as ClusterMailbox from "./ClusterMailbox.ts"
 import type { LocalEvent, Notification, Request } from "./ClusterMailbox.ts"
+import * as ClusterMailbox from "./ClusterMailbox.ts"
 import * as Reign from "./election/Reign.ts"
 import * as ReignStore from "./election/ReignStore.ts"
 import * as Topology from "./election/Topology.ts"
@@ -368,8 +368,10 @@ const takeChange = (change: Change, { itemKey }: Tiers, post: Post): Effect.Effe
 
 const views = (shell: Shell): Stream.Stream<ClusterView> =>
   Stream.unwrap(
-    Effect.map(PubSub.subscribe(shell.viewHub), (subscription) =>
-      Stream.concat(Stream.sync(() => currentView(shell)), Stream.fromSubscription(subscription)))
+    Effect.map(
+      PubSub.subscribe(shell.viewHub),
+      (subscription) => Stream.concat(Stream.sync(() => currentView(shell)), Stream.fromSubscription(subscription))
+    )
   )
 
 interface OutputContext {

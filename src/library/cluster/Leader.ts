@@ -168,11 +168,14 @@ export const layerRun = <E, R>(
 ): Layer.Layer<never, never, Exclude<R, Scope.Scope> | Leader> =>
   Layer.effectDiscard(
     lead(name, work, { isRetried: true }).pipe(
-      Effect.catchCauseIf((cause) => !Cause.hasInterruptsOnly(cause), (cause) =>
-        Effect.annotateLogs(Effect.logError("leader task failed"), {
-          election: name,
-          cause: Cause.pretty(cause)
-        })),
+      Effect.catchCauseIf(
+        (cause) => !Cause.hasInterruptsOnly(cause),
+        (cause) =>
+          Effect.annotateLogs(Effect.logError("leader task failed"), {
+            election: name,
+            cause: Cause.pretty(cause)
+          })
+      ),
       Effect.repeat(restartBackoff),
       Effect.forkScoped
     )

@@ -69,9 +69,9 @@ let warned = false
 /** Dies if Node.js is too old. Warns if the program and Shoal use different versions of Effect, whose types may be
  * incompatible. */
 export const check: Effect.Effect<void> = Effect.withFiber((fiber) => {
-  if (Promise.withResolvers === undefined) {
+  if (!("escape" in RegExp)) {
     return Effect.die(
-      new Error(`Node.js ${process.versions.node} is too old to run Shoal: install Node.js 22.19 or newer`)
+      new Error(`Node.js ${process.versions.node} is too old to run Shoal: install Node.js 26 or newer`)
     )
   }
   if (fiber.constructor === Effect.runFork(Effect.void).constructor) return Effect.void

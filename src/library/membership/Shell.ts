@@ -71,13 +71,11 @@ export const make = Effect.fnUntraced(function*(config: Config) {
   const { complain, compression, forced, packet } = wire
   const swim = yield* makeCore(config, clock, wire, sockets.address)
   const fork = yield* FiberSet.makeRuntime().pipe(Scope.provide(running))
-  const { pull, streams } = yield* makeStreams(config, { sockets, swim, wire }, {
-    clock,
-    counters,
-    fork,
-    post,
-    transport
-  })
+  const { pull, streams } = yield* makeStreams(
+    config,
+    { sockets, swim, wire },
+    { clock, counters, fork, post, transport }
+  )
   const changes = new Changes({
     capacity: config.changesBuffer,
     snapshot: () => ({

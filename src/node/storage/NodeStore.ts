@@ -182,9 +182,12 @@ export const make = (root: string): Store["Service"] => {
     replace: (path, bytes) =>
       Effect.andThen(
         check("replace", path, bytes),
-        attempt("replace", path, root, () =>
-          withDirectory(Path.dirname(at(path)), () =>
-            DataDirectory.put(at(path), bytes, temporaryFor(path))))
+        attempt(
+          "replace",
+          path,
+          root,
+          () => withDirectory(Path.dirname(at(path)), () => DataDirectory.put(at(path), bytes, temporaryFor(path)))
+        )
       ),
     append: (path, bytes) =>
       Effect.andThen(check("append", path, bytes), attempt("append", path, root, () => appendFile(at(path), bytes))),

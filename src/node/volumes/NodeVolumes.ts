@@ -136,12 +136,13 @@ export const makeDisk = (root: string, { isolation, name }: Pick<Options, "isola
         Effect.map(
           wait(async () => reader.pass(kind, await workingRoom(root))),
           (next) =>
-            Stream.paginate(undefined, () =>
-              Effect.map(wait(next), (some) => [some ?? [], some ? Option.some(undefined) : Option.none()] as const))
+            Stream.paginate(
+              undefined,
+              () =>
+                Effect.map(wait(next), (some) => [some ?? [], some ? Option.some(undefined) : Option.none()] as const)
+            )
         )
-      ).pipe(Stream.onEnd(Effect.suspend(() =>
-        reader.wasPauseNoticeable ? logPause : Effect.void
-      )))
+      ).pipe(Stream.onEnd(Effect.suspend(() => reader.wasPauseNoticeable ? logPause : Effect.void)))
     return { measure: wait(() => reader.measure()), pass, outcome: Effect.sync(() => reader.outcome) }
   })
   return {
@@ -166,10 +167,11 @@ export const makeDisk = (root: string, { isolation, name }: Pick<Options, "isola
     }),
     write: (copy, directories, changes, options) =>
       attempt(() =>
-        VolumeWriter.write(location(copy), { directories, changes: Stream.toAsyncIterable(changes) }, {
-          ...options,
-          checkRoom
-        })
+        VolumeWriter.write(
+          location(copy),
+          { directories, changes: Stream.toAsyncIterable(changes) },
+          { ...options, checkRoom }
+        )
       ),
     remove: (copy) =>
       attempt(async () => {

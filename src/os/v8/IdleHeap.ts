@@ -1,6 +1,6 @@
 /** Prompts V8 to release startup memory if a thread goes idle.
  *
- * V8 shrinks a heap when the allocation rate is low. Since Node 24, however, V8 considers a thread busy if it has made
+ * V8 shrinks a heap when the allocation rate is low. However, it considers a thread busy if it has made
  * no C++ allocations at all. Compiling an empty script makes one such allocation, which V8 remembers for about 100
  * seconds. Busy threads are skipped, because shrinking the heap would discard their optimized code. */
 import * as V8 from "node:v8"

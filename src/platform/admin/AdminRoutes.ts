@@ -183,49 +183,52 @@ export const make = Effect.fnUntraced(function*(
     Effect.flatMap(certificates.list, CertificateMetrics.update),
     Effect.provideContext(refreshWorkflowMetrics, context)
   ])
-  const router = yield* AdminRouter.make<Services>({
-    ...MemberRoutes.make({
-      view,
-      leave: Effect.all([dismissSelf, leave], { concurrency: 2, discard: true }),
-      membership,
-      forget
-    }),
-    ...ClusterRoutes.make(reigns, upgrades !== undefined),
-    ...DomainRoutes.handlers,
-    ...FunctionRoutes.make({ deployer, placer, nodeVersion, rollouts: yield* RolloutController }, warnOfWorkflows),
-    ...ActivityRoutes.make(placer),
-    ...GossipRoutes.make(membership),
-    ...SecretRoutes.make(yield* Secrets, placer.survey),
-    ...TokenRoutes.make(yield* Tokens),
-    ...KeyRoutes.make(yield* Keys),
-    ...CertificateRoutes.make(certificates),
-    ...JobRoutes.make(jobs, catalog.isRemoved),
-    ...KvRoutes.make(kv),
-    ...kvData,
-    ...workflows,
-    ...projects({ deployer, nodeVersion }),
-    ...OffsiteRoutes.handlers,
-    "offsite.enable": ({ payload }) => withOffsite((_) => _.enable(payload)),
-    "offsite.preview": ({ payload }) => withOffsite((_) => _.preview(payload)),
-    "offsite.list": () => withOffsite((_) => _.list),
-    ...AlertRoutes.handlers,
-    ...UpgradeRoutes.make(upgrades),
-    ...VolumeRoutes.make(placer),
-    "cluster.doctor": () => doctor.checkup,
-    "cluster.baseline": ({ payload: { functions, node } }) =>
-      Effect.flatMap(
-        examiner,
-        ({ findStarved, record }) => Effect.andThen(Pacing.awaitTurn(findStarved), record(node, functions))
-      ),
-    "cluster.verify": ({ payload: { accept, baseline, node } }) =>
-      Effect.flatMap(examiner, (_) => _.verify(node, baseline, accept)),
-    "cluster.logs": (request) => LogRoute.read(logs, request),
-    "functions.backup": ({ query }) => withBackup((_) => _.backup(query)),
-    "functions.backupWithPassphrase": ({ payload, query }) => withBackup((_) => _.backup(query, payload)),
-    "functions.restore": ({ payload }) => withBackup((_) => _.restore(payload)),
-    "secrets.restore": ({ payload }) => withBackup(({ sealed }) => Effect.flatMap(sealed, (_) => _.restore(payload))),
-    "schedules.list": (request) => withSchedules((_) => _.list(jobs, request)),
-    "schedules.run": (request) => withSchedules((_) => _.run(enqueue, request))
-  }, { beforeScrape })
+  const router = yield* AdminRouter.make<Services>(
+    {
+      ...MemberRoutes.make({
+        view,
+        leave: Effect.all([dismissSelf, leave], { concurrency: 2, discard: true }),
+        membership,
+        forget
+      }),
+      ...ClusterRoutes.make(reigns, upgrades !== undefined),
+      ...DomainRoutes.handlers,
+      ...FunctionRoutes.make({ deployer, placer, nodeVersion, rollouts: yield* RolloutController }, warnOfWorkflows),
+      ...ActivityRoutes.make(placer),
+      ...GossipRoutes.make(membership),
+      ...SecretRoutes.make(yield* Secrets, placer.survey),
+      ...TokenRoutes.make(yield* Tokens),
+      ...KeyRoutes.make(yield* Keys),
+      ...CertificateRoutes.make(certificates),
+      ...JobRoutes.make(jobs, catalog.isRemoved),
+      ...KvRoutes.make(kv),
+      ...kvData,
+      ...workflows,
+      ...projects({ deployer, nodeVersion }),
+      ...OffsiteRoutes.handlers,
+      "offsite.enable": ({ payload }) => withOffsite((_) => _.enable(payload)),
+      "offsite.preview": ({ payload }) => withOffsite((_) => _.preview(payload)),
+      "offsite.list": () => withOffsite((_) => _.list),
+      ...AlertRoutes.handlers,
+      ...UpgradeRoutes.make(upgrades),
+      ...VolumeRoutes.make(placer),
+      "cluster.doctor": () => doctor.checkup,
+      "cluster.baseline": ({ payload: { functions, node } }) =>
+        Effect.flatMap(
+          examiner,
+          ({ findStarved, record }) => Effect.andThen(Pacing.awaitTurn(findStarved), record(node, functions))
+        ),
+      "cluster.verify": ({ payload: { accept, baseline, node } }) =>
+        Effect.flatMap(examiner, (_) => _.verify(node, baseline, accept)),
+      "cluster.logs": (request) => LogRoute.read(logs, request),
+      "functions.backup": ({ query }) => withBackup((_) => _.backup(query)),
+      "functions.backupWithPassphrase": ({ payload, query }) => withBackup((_) => _.backup(query, payload)),
+      "functions.restore": ({ payload }) => withBackup((_) => _.restore(payload)),
+      "secrets.restore": ({ payload }) => withBackup(({ sealed }) => Effect.flatMap(sealed, (_) => _.restore(payload))),
+      "schedules.list": (request) => withSchedules((_) => _.list(jobs, request)),
+      "schedules.run": (request) => withSchedules((_) => _.run(enqueue, request))
+    },
+    { beforeScrape }
+  )
   return withProjectGrants(catalog, router)
 })

@@ -28,9 +28,12 @@ export const make = ({ keyring, leave, membership }: Options): Effect.Effect<Adm
     self: id,
     members: members.map((member) => ({ ...member, role: undefined, meta: NodeMeta.decode(member.meta) }))
   }))
-  return AdminRouter.make<never>({
-    ...MemberRoutes.make({ view, leave, membership }),
-    ...GossipRoutes.make(membership),
-    ...KeyRoutes.make(Keys.make({ view, keyring, remote: KeyQuery.remote(membership) }))
-  }, { unserved: notANode })
+  return AdminRouter.make<never>(
+    {
+      ...MemberRoutes.make({ view, leave, membership }),
+      ...GossipRoutes.make(membership),
+      ...KeyRoutes.make(Keys.make({ view, keyring, remote: KeyQuery.remote(membership) }))
+    },
+    { unserved: notANode }
+  )
 }

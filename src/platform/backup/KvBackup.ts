@@ -24,8 +24,10 @@ const toParts = (entries: ReadonlyArray<Entry>): ReadonlyArray<Uint8Array> =>
       value
     }))
   ).flatMap((bytes) =>
-    Array.from({ length: Math.ceil(bytes.length / partBytes) }, (_, i) =>
-      bytes.subarray(i * partBytes, (i + 1) * partBytes))
+    Array.from(
+      { length: Math.ceil(bytes.length / partBytes) },
+      (_, i) => bytes.subarray(i * partBytes, (i + 1) * partBytes)
+    )
   )
 
 /** Returns undefined if the store has no data. `onGap` runs for each namespace that cannot be copied. */

@@ -13,10 +13,12 @@ import { changed, state, type Tab } from "./State.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
 
-const tabs: ReadonlyArray<readonly [Tab, string]> = [["call", "Call"], ["log", "Log"], ["versions", "Versions"], [
-  "load",
-  "Load"
-]]
+const tabs: ReadonlyArray<readonly [Tab, string]> = [
+  ["call", "Call"],
+  ["log", "Log"],
+  ["versions", "Versions"],
+  ["load", "Load"]
+]
 
 /** Whether the log is not yet followed and the panel not yet in view, because the address was opened before login. */
 let isPending = false

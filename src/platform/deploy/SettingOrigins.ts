@@ -7,8 +7,8 @@ import * as DefaultEnv from "../../contract/DefaultEnv.ts"
 import type * as Manifest from "../../contract/Manifest.ts"
 import type { Origins } from "../../contract/options/Origins.ts"
 import type * as Schemas from "../api/Schemas.ts"
-import * as FlatSettings from "./FlatSettings.ts"
 import type { Flat, Settings } from "./FlatSettings.ts"
+import * as FlatSettings from "./FlatSettings.ts"
 
 export interface Request extends Settings {
   /** Absent if the sender has no files. Nothing has then left them, so every setting that it omits stays. */

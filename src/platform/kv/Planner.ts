@@ -4,8 +4,8 @@ import * as Advice from "./Advice.ts"
 import * as CopyState from "./CopyState.ts"
 import * as Footprint from "./Footprint.ts"
 import * as Layout from "./Layout.ts"
-import * as Quorum from "./Quorum.ts"
 import type { Peer, Reached, Survey } from "./Quorum.ts"
+import * as Quorum from "./Quorum.ts"
 
 export interface Change {
   readonly _tag: "Change"

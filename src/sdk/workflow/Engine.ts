@@ -151,8 +151,10 @@ const makeBareEngine = (executions: Executions, register: WorkflowEngine.Encoded
         // The ID may come from a URL.
         if (!isValidName(id)) return Effect.succeedNone
         const address = addressOf(workflow._tag, id)
-        return Effect.flatMap(perform(() => executions.readResult(address)), (found) =>
-          resultOf(executions, workflow, found))
+        return Effect.flatMap(
+          perform(() => executions.readResult(address)),
+          (found) => resultOf(executions, workflow, found)
+        )
       }),
     awaitComplete: ({ _tag }, id) =>
       Effect.asVoid(awaitState(executions, { workflow: _tag, id }, ({ end }) => end !== undefined)),

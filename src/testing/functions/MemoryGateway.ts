@@ -79,15 +79,18 @@ const toResponse = (call: MemoryCall, { fields, length, status }: Head, { callId
   if (length !== undefined) headers.set("content-length", String(length))
   if (method === "HEAD" || [204, 205, 304].includes(status)) return new Response(null, { status, headers })
 
-  const body = new ReadableStream<Uint8Array>({
-    pull: async (controller) => {
-      const chunk = await (call.stream.finished ? call.read() : wait(call.read()))
-      if (chunk !== undefined) controller.enqueue(chunk)
-      else if (call.failure === undefined) controller.close()
-      else controller.error(new TypeError(`the response was cut short: ${call.failure}`))
+  const body = new ReadableStream<Uint8Array>(
+    {
+      pull: async (controller) => {
+        const chunk = await (call.stream.finished ? call.read() : wait(call.read()))
+        if (chunk !== undefined) controller.enqueue(chunk)
+        else if (call.failure === undefined) controller.close()
+        else controller.error(new TypeError(`the response was cut short: ${call.failure}`))
+      },
+      cancel: () => call.abort("peer-lost")
     },
-    cancel: () => call.abort("peer-lost")
-  }, { highWaterMark: 0 })
+    { highWaterMark: 0 }
+  )
   return new Response(body, { status, headers })
 }
 

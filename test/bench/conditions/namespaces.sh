@@ -2,7 +2,7 @@
 set -u
 rig=$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)
 export PATH=$PATH:/usr/sbin
-node=${NODE_BIN:-$rig/../../../node_modules/.bin/node}
+node=${NODE_BIN:-$(command -v node)}
 CLI=${CLI:-$("$node" -e 'import(process.argv[1]).then(({ get }) => console.log(get().bin))' "$rig/../../tools/Installed.ts")} || exit 2
 SCRATCH=$(mktemp -d "${TMPDIR:-/tmp}/conditions.XXXXXX") || exit 2
 export CLI SCRATCH

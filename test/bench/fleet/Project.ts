@@ -16,8 +16,7 @@ type Way = "project" | "separately"
 
 const callIntervalMs = 50
 
-const handler = (name: string, edit: number): string =>
-  `import { Hono } from "hono"
+const handler = (name: string, edit: number): string => `import { Hono } from "hono"
 import { shared } from "../../shared.ts"
 export default new Hono().get("/", (c) => c.text("${name} ${edit} " + shared))`
 

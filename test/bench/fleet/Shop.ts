@@ -27,8 +27,7 @@ type Options = typeof defaults
 const users = 1000
 const holders = [0, 1, 2]
 
-const codeOf = (name: string): string =>
-  `export default { async fetch(request, { DATA }) {
+const codeOf = (name: string): string => `export default { async fetch(request, { DATA }) {
     const query = new URL(request.url).searchParams, kind = query.get("kind"), user = query.get("user")
     if (kind === "fill") await Promise.all(Array.from({ length: ${users} }, (_, id) =>
       DATA.put("session/" + id, JSON.stringify({ id, text: "x".repeat(180) }))))

@@ -131,8 +131,10 @@ export const run = async (options: typeof defaults): Promise<boolean> => {
   const busy = targets.filter(isBusy).map(({ name }) => name)
   const countBusyStarts = async () =>
     sum(
-      await Fleet.inTurn(nodes, (node) =>
-        Fleet.metric(node, new RegExp(`^shoal_function_cold_starts_total.function="(?:${busy.join("|")})"`)))
+      await Fleet.inTurn(
+        nodes,
+        (node) => Fleet.metric(node, new RegExp(`^shoal_function_cold_starts_total.function="(?:${busy.join("|")})"`))
+      )
     )
   const startsBefore = sleep(warmup * 60_000 - 500).then(countBusyStarts)
   const cpuBefore = total(ProcessTree.timeOf)

@@ -142,11 +142,14 @@ const steps: Readonly<Record<string, (seconds: number) => Promise<unknown>>> = {
 
 const readMap = (node: number): Promise<ReadonlyArray<number>> =>
   new Promise((resolve, reject) => {
-    const request = Http.get(`${Fleet.urlOf(node)}/function/tickets/seats`, (response) =>
-      response.once("data", (chunk) => {
-        request.destroy()
-        resolve(JSON.parse(/data: (.*)/.exec(String(chunk))?.[1] ?? "null"))
-      })).on("error", reject)
+    const request = Http.get(
+      `${Fleet.urlOf(node)}/function/tickets/seats`,
+      (response) =>
+        response.once("data", (chunk) => {
+          request.destroy()
+          resolve(JSON.parse(/data: (.*)/.exec(String(chunk))?.[1] ?? "null"))
+        })
+    ).on("error", reject)
   })
 
 const check = async (): Promise<void> => {

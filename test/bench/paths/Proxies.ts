@@ -82,8 +82,10 @@ interface Hop extends Site.Ports {
   readonly to: number
 }
 
-const nginxConfig = (folder: string, hops: ReadonlyArray<Hop>): string =>
-  `daemon off; error_log stderr; master_process off; pid ${folder}/nginx.pid; events { worker_connections 8192; multi_accept on; }
+const nginxConfig = (
+  folder: string,
+  hops: ReadonlyArray<Hop>
+): string => `daemon off; error_log stderr; master_process off; pid ${folder}/nginx.pid; events { worker_connections 8192; multi_accept on; }
 http {
   access_log off; keepalive_requests 10000000; client_max_body_size 0;
   ssl_certificate ${folder}/chain.pem; ssl_certificate_key ${folder}/key.pem; ssl_protocols TLSv1.3;

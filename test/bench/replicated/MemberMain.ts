@@ -101,16 +101,17 @@ const commands = {
       const { changes, get, set } = yield* Times
       const [served, began, stopWatching] = [yield* countReads, now(), watchLoop()]
       const [lags, acknowledged] = [[] as Array<number>, [] as Array<readonly [string, number]>]
-      yield* Effect.forkScoped(Stream.runForEach(changes, (change) =>
-        Effect.sync(() =>
-          change._tag === "Set" && lags.push(now() - change.value)
-        )))
+      yield* Effect.forkScoped(
+        Stream.runForEach(
+          changes,
+          (change) => Effect.sync(() => change._tag === "Set" && lags.push(now() - change.value))
+        )
+      )
       const calls: Array<Fiber.Fiber<unknown, Error>> = []
       while (now() < began + seconds * 1000) {
         while (calls.length < rate * (now() - began) / 1000) {
           const [key, at] = [`key-${first + calls.length}`, now()]
-          const write = Effect.map(set(key, at), () =>
-            acknowledged.push([key, at]))
+          const write = Effect.map(set(key, at), () => acknowledged.push([key, at]))
           calls.push(yield* Effect.forkScoped(Effect.andThen(write, get(`key-${calls.length % 500}`))))
         }
         yield* Effect.sleep(10)

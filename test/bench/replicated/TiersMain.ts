@@ -44,12 +44,15 @@ try {
   }
   console.log(machine)
   // The third replica becomes a worker at the handover, but follows the master until the end of the run.
-  console.table([
-    row("replica lag", "ms", results.slice(1, 4).flatMap(({ lags }) => lags)),
-    // Ten processes that all start cold spend their first seconds compiling.
-    row("replica lag after 5 s", "ms", results.slice(1, 4).flatMap(({ lags }) => lags.slice(5 * rate))),
-    row("worker lag", "ms", results.slice(4, 9).flatMap(({ lags }) => lags))
-  ], ["name", "unit", "n", "p50", "p99", "max"])
+  console.table(
+    [
+      row("replica lag", "ms", results.slice(1, 4).flatMap(({ lags }) => lags)),
+      // Ten processes that all start cold spend their first seconds compiling.
+      row("replica lag after 5 s", "ms", results.slice(1, 4).flatMap(({ lags }) => lags.slice(5 * rate))),
+      row("worker lag", "ms", results.slice(4, 9).flatMap(({ lags }) => lags))
+    ],
+    ["name", "unit", "n", "p50", "p99", "max"]
+  )
   console.table(totals)
   const passed = closedMs !== undefined && totals["lost updates"] === 0 && totals["reads served by a master"] === 0
   if (!passed) process.exitCode = 1

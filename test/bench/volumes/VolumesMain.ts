@@ -108,10 +108,12 @@ const measureRelease = async (entry: string, results: Results): Promise<void> =>
     await writing
     clearInterval(sampler)
     if (isWriting) note(`${name}: longest gap between writes, seconds`, peak.ms / 1000)
-    else {note(
+    else {
+      note(
         `${name}: CPU seconds`,
         cpuSeconds() - cpuFrom - (cpuFrom - idleFrom) * (performance.now() - began) / 1000
-      )}
+      )
+    }
     note(`${name}: peak MB`, peak.mb)
   }
   const create = async (name: string) => {

@@ -34,8 +34,7 @@ const side = (name: string, port: number, flags: ReadonlyArray<string>): Side =>
 }
 
 /** Caddy uses the given certificate and never contacts a CA. It keeps enough idle connections for every request. */
-const caddyfile = (port: number, upstream: number, files: { readonly chain: string; readonly key: string }) =>
-  `{
+const caddyfile = (port: number, upstream: number, files: { readonly chain: string; readonly key: string }) => `{
   admin off
   auto_https off
   ocsp_stapling off

@@ -43,5 +43,6 @@ const measureMb = async (count: number): Promise<number> => {
   }
 }
 
-export const run: Benchmark =
-  async () => [row("gateway memory for 5,000 idle WebSockets", "MB", [await measureMb(5000)])]
+export const run: Benchmark = async () => [
+  row("gateway memory for 5,000 idle WebSockets", "MB", [await measureMb(5000)])
+]

@@ -13,47 +13,64 @@ const guard = "export const onRequest = ({ next }) => next()"
 const loading = (url: string): Files => ({ "index.html": `<script src="${url}"></script>` })
 
 const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: Files]> = [
-  ["functions", {}, {
-    "api/a.js": handler,
-    "check.js": handler,
-    "netlify/functions/a.js": "",
-    "functions/a.ts": guard
-  }],
+  [
+    "functions",
+    {},
+    { "api/a.js": handler, "check.js": handler, "netlify/functions/a.js": "", "functions/a.ts": guard }
+  ],
   ["a function that a page calls", { "index.html": `<script>fetch("/api/a.js")</script>` }, { "api/a.js": handler }],
-  ["a function's imports", { ...loading("lib/shared.js"), "lib/shared.js": "" }, {
-    "api/a.js": `import "../lib/db"; import "../lib/shared.js"; ${handler}`,
-    "api/a.js.map": "",
-    "api/b.js": "export default wrap(1)",
-    "lib/db.ts": `import "./users.json"`,
-    "lib/users.json": ""
-  }],
-  ["declared functions", { "vercel.json": "{}", "netlify.toml": `[functions]\r\n directory = "./lambda"` }, {
-    "api/a.js": "export default wrap(1)",
-    "lambda/a.js": ""
-  }],
-  ["a declared Worker, which looks like a service worker", { "sw.js": listener }, {
-    "wrangler.toml": `\ufeffmain = './edge.js'\r\n# main = "sw.js"`,
-    "wrangler.staging.jsonc": `{\n  // "main": "sw.js",\n  "name": "a", "main": "edge/staging.js" }`,
-    "edge.js": listener,
-    "edge/staging.js": listener
-  }],
+  [
+    "a function's imports",
+    { ...loading("lib/shared.js"), "lib/shared.js": "" },
+    {
+      "api/a.js": `import "../lib/db"; import "../lib/shared.js"; ${handler}`,
+      "api/a.js.map": "",
+      "api/b.js": "export default wrap(1)",
+      "lib/db.ts": `import "./users.json"`,
+      "lib/users.json": ""
+    }
+  ],
+  [
+    "declared functions",
+    { "vercel.json": "{}", "netlify.toml": `[functions]\r\n directory = "./lambda"` },
+    { "api/a.js": "export default wrap(1)", "lambda/a.js": "" }
+  ],
+  [
+    "a declared Worker, which looks like a service worker",
+    { "sw.js": listener },
+    {
+      "wrangler.toml": `\ufeffmain = './edge.js'\r\n# main = "sw.js"`,
+      "wrangler.staging.jsonc": `{\n  // "main": "sw.js",\n  "name": "a", "main": "edge/staging.js" }`,
+      "edge.js": listener,
+      "edge/staging.js": listener
+    }
+  ],
   ["a controller", {}, { "backend/a.js": "function send(req, res) { res.json(1) }\nmodule.exports = send" }],
-  ["a computed import", {
-    "index.html": `<script>import("./functions/" + name); fetch("/api/" + name)</script>`,
-    "functions/zip.js": "export default (blob) => new Response(blob)"
-  }, { "api/a.js": "export default () => new Response(1)" }],
+  [
+    "a computed import",
+    {
+      "index.html": `<script>import("./functions/" + name); fetch("/api/" + name)</script>`,
+      "functions/zip.js": "export default (blob) => new Response(blob)"
+    },
+    { "api/a.js": "export default () => new Response(1)" }
+  ],
   ["a namesake", { ...loading("js/ui.js"), "js/ui.js": `import "./a.js"`, "js/a.js": "" }, { "a.js": purge }],
   ["a namesake on another host", loading("https://b.test/api.js"), { "api.js": handler }],
   ["a comment", { "index.html": `<!-- <script src="a.js"></script> -->` }, { "a.js": purge }],
-  ["any size and encoding", {}, {
-    "large.js": `${"// filler\n".repeat(8000)}${purge}`,
-    "latin.js": Buffer.from(`// é\r\n${purge}`, "latin1"),
-    "wide.js": Buffer.from(`\ufeff${purge}`, "utf16le")
-  }],
-  ["a server's settings", { "admin/config.yml": "", "openapi.yml": "" }, {
-    "app.py": "import flask",
-    "config.yml": ""
-  }],
+  [
+    "any size and encoding",
+    {},
+    {
+      "large.js": `${"// filler\n".repeat(8000)}${purge}`,
+      "latin.js": Buffer.from(`// é\r\n${purge}`, "latin1"),
+      "wide.js": Buffer.from(`\ufeff${purge}`, "utf16le")
+    }
+  ],
+  [
+    "a server's settings",
+    { "admin/config.yml": "", "openapi.yml": "" },
+    { "app.py": "import flask", "config.yml": "" }
+  ],
   ["nested PHP", { "index.html": `<form action="mail/send.php">` }, { "mail/send.php": "<p><?php mail() ?>" }],
   ["a backup of PHP", {}, { "wp-config.php.bak": "<?php $key = 1;", "db.php~": "<?php $key = 1;" }],
   ["ASP.NET", {}, { "login.aspx": "<%@ Page %>" }],
@@ -77,17 +94,25 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "data/users.db": "",
     "api/a.js": handler
   }],
-  ["an import map", {
-    "index.html": `<script type="importmap">{ "imports": { "client": "./api/client.js", "app/": "/js/" } }</script>
+  [
+    "an import map",
+    {
+      "index.html": `<script type="importmap">{ "imports": { "client": "./api/client.js", "app/": "/js/" } }</script>
       <script type="module">import "app/bus.js"; import "client"</script>`,
-    "api/client.js": "export default (blob) => new Response(blob)",
-    "js/bus.js": `import "events"`
-  }, { "js/purge.js": purge }],
-  ["an import map that nothing imports", {
-    "index.html": `<script type="importmap">{ "imports": {
+      "api/client.js": "export default (blob) => new Response(blob)",
+      "js/bus.js": `import "events"`
+    },
+    { "js/purge.js": purge }
+  ],
+  [
+    "an import map that nothing imports",
+    {
+      "index.html": `<script type="importmap">{ "imports": {
       "mail": "./api/mail.js", "echo": "./api/echo.js", "client": "./api/client.js" } }</script>`,
-    "api/client.js": "export default (blob) => new Response(blob)"
-  }, { "api/mail.js": handler, "api/echo.js": "export default (request) => new Response(request.url)" }],
+      "api/client.js": "export default (blob) => new Response(blob)"
+    },
+    { "api/mail.js": handler, "api/echo.js": "export default (request) => new Response(request.url)" }
+  ],
   ["handlers that only an import map lists", {
     "index.html": `<script type="importmap">{ "imports": {
       "a": "/server/a.js", "b": "/api/b.js", "c": "/api/c.js", "d": "/api/d.js" } }</script>`,
@@ -108,23 +133,31 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "locales/token.js": "",
     "locales/smtp.json": ""
   }],
-  ["the data of a handler's module", { "posts.json": "" }, {
-    "api/users.js": `import "../lib/users.js"; ${handler}`,
-    "lib/users.js": `export * from "./db.js"`,
-    "lib/db.js": `import fs from "node:fs"; export const keys = fs.readFileSync("lib/keys.json")`,
-    "lib/keys.json": "",
-    "build.js": `import fs from "node:fs"; fs.readFileSync("posts.json")`
-  }],
-  ["mapped modules that a page imports by a computed name", {
-    "index.html": `<script type="importmap">{ "imports": {
+  [
+    "the data of a handler's module",
+    { "posts.json": "" },
+    {
+      "api/users.js": `import "../lib/users.js"; ${handler}`,
+      "lib/users.js": `export * from "./db.js"`,
+      "lib/db.js": `import fs from "node:fs"; export const keys = fs.readFileSync("lib/keys.json")`,
+      "lib/keys.json": "",
+      "build.js": `import fs from "node:fs"; fs.readFileSync("posts.json")`
+    }
+  ],
+  [
+    "mapped modules that a page imports by a computed name",
+    {
+      "index.html": `<script type="importmap">{ "imports": {
       "a": "/api/client.js", "b": "/lib/shared.js", "c": "/js/bus.js", "d": "/api/get.js" } }</script>
       <script type="module">import(name)</script>`,
-    "vercel.json": "{}",
-    "api/client.js": "// Sends a request.\nexport default (request) => fetch(request)",
-    "api/get.js": "export const GET = (url) => fetch(url).catch(() => new Response())",
-    "lib/shared.js": "",
-    "js/bus.js": `import "events"`
-  }, { "api/mail.js": `import "../lib/shared.js"; ${handler}` }],
+      "vercel.json": "{}",
+      "api/client.js": "// Sends a request.\nexport default (request) => fetch(request)",
+      "api/get.js": "export const GET = (url) => fetch(url).catch(() => new Response())",
+      "lib/shared.js": "",
+      "js/bus.js": `import "events"`
+    },
+    { "api/mail.js": `import "../lib/shared.js"; ${handler}` }
+  ],
   ["a handler's files that a computed URL may stand for", {
     "index.html": "<script>fetch(`${API}/config.json`); fetch(API + '/settings.json'); fetch('data/' + name)</script>",
     "data/menu.json": "",
@@ -139,32 +172,45 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "env/live.js": "",
     "data/users.csv": ""
   }],
-  ["the data of other languages", { "index.html": `<script>fetch("book/" + page)</script>` }, {
-    "book/sign.php": `<?php new PDO("sqlite:" . __DIR__ . "/guests.db"); file('../store/' . $year . '.txt');`,
-    "book/guests.db": "",
-    "store/2026.txt": "",
-    "api/a.py": `import flask\nfrom lib import keys\nopen(f"rates-{year}.csv")`,
-    "lib/keys.py": "",
-    "rates-2026.csv": ""
-  }],
-  ["directories in variables, wrapped calls and punctuation", { "store/menu.json": "", "data/users.json": "" }, {
-    "api/a.js": `const home = path.join(process.cwd(), "store"); on("data"); read(path.join(home, "users.json"))
+  [
+    "the data of other languages",
+    { "index.html": `<script>fetch("book/" + page)</script>` },
+    {
+      "book/sign.php": `<?php new PDO("sqlite:" . __DIR__ . "/guests.db"); file('../store/' . $year . '.txt');`,
+      "book/guests.db": "",
+      "store/2026.txt": "",
+      "api/a.py": `import flask\nfrom lib import keys\nopen(f"rates-{year}.csv")`,
+      "lib/keys.py": "",
+      "rates-2026.csv": ""
+    }
+  ],
+  [
+    "directories in variables, wrapped calls and punctuation",
+    { "store/menu.json": "", "data/users.json": "" },
+    {
+      "api/a.js": `const home = path.join(process.cwd(), "store"); on("data"); read(path.join(home, "users.json"))
       read(join(\n  root,\n  "vault",\n  "keys.json",\n)); ${handler}`,
-    "store/users.json": "",
-    "vault/keys.json": "",
-    "save.php": `<?php $home = "orders/"; file("$home/all.csv"); file($home . "new.csv"); file("leads (1).csv");`,
-    "orders/all.csv": "",
-    "orders/new.csv": "",
-    "leads (1).csv": ""
-  }],
-  ["URLs, messages and comments", { "menu.json": "", "cv.pdf": "", "posts/a.md": "" }, {
-    "api/a.js": "fetch(`${API}/${id}.json`); console.log(`${name}.pdf`); " + handler,
-    "build.js": "// Runs for each pull request.\nrequire('fs').readFileSync(`posts/${name}.md`)"
-  }],
-  ["the content that tools work on", { "search.json": "", "guide.md": "" }, {
-    "build.js": `require("fs").writeFileSync("search.json", "")`,
-    "check.js": `require("fs").globSync("*.md")`
-  }],
+      "store/users.json": "",
+      "vault/keys.json": "",
+      "save.php": `<?php $home = "orders/"; file("$home/all.csv"); file($home . "new.csv"); file("leads (1).csv");`,
+      "orders/all.csv": "",
+      "orders/new.csv": "",
+      "leads (1).csv": ""
+    }
+  ],
+  [
+    "URLs, messages and comments",
+    { "menu.json": "", "cv.pdf": "", "posts/a.md": "" },
+    {
+      "api/a.js": "fetch(`${API}/${id}.json`); console.log(`${name}.pdf`); " + handler,
+      "build.js": "// Runs for each pull request.\nrequire('fs').readFileSync(`posts/${name}.md`)"
+    }
+  ],
+  [
+    "the content that tools work on",
+    { "search.json": "", "guide.md": "" },
+    { "build.js": `require("fs").writeFileSync("search.json", "")`, "check.js": `require("fs").globSync("*.md")` }
+  ],
   ["the data that a script downloads", {
     "index.html": "<script>fetch(`data/${year}.json`)</script>",
     "data/2024.json": ""
@@ -194,20 +240,29 @@ const cases: ReadonlyArray<readonly [name: string, published: Files, withheld: F
     "report.php": `<?php $db = new PDO("mysql:host=db", "app", "hunter2");`,
     "tools/purge.js": purge
   }],
-  ["a URL on the page's own origin", {
-    "index.html":
-      "<script>fetch(location.origin + '/products.json'); fetch(`${window.location.origin}/tax.json`)</script>",
-    "products.json": "",
-    "tax.json": ""
-  }, { "netlify/functions/pay.js": `require("../../products.json"); require("../../tax.json")` }],
-  ["a link that a handler returns", { "downloads/app-1.zip": "" }, {
-    "netlify/functions/a.js": "Response.json({ url: `/downloads/app-${n}.zip`, size: read(`/paid/app-${n}.zip`) })",
-    "paid/app-1.zip": ""
-  }],
-  ["a README that no page loads", { "README.md": "[settings](settings.json ':ignore')" }, {
-    "api/a.js": `import "../settings.json"; ${handler}`,
-    "settings.json": ""
-  }],
+  [
+    "a URL on the page's own origin",
+    {
+      "index.html":
+        "<script>fetch(location.origin + '/products.json'); fetch(`${window.location.origin}/tax.json`)</script>",
+      "products.json": "",
+      "tax.json": ""
+    },
+    { "netlify/functions/pay.js": `require("../../products.json"); require("../../tax.json")` }
+  ],
+  [
+    "a link that a handler returns",
+    { "downloads/app-1.zip": "" },
+    {
+      "netlify/functions/a.js": "Response.json({ url: `/downloads/app-${n}.zip`, size: read(`/paid/app-${n}.zip`) })",
+      "paid/app-1.zip": ""
+    }
+  ],
+  [
+    "a README that no page loads",
+    { "README.md": "[settings](settings.json ':ignore')" },
+    { "api/a.js": `import "../settings.json"; ${handler}`, "settings.json": "" }
+  ],
   ["a README that Docsify loads", {
     ...loading("//cdn.test/docsify.js"),
     "README.md": "[a](menu.json ':include')",

@@ -15,11 +15,10 @@ const withRules = (rules: string | Uint8Array) => pack({ "index.html": "", "docs
 describe("packing a site", () => {
   it("does not publish the rule files", () => {
     const { notices, assets } = pack({ "index.html": "", _redirects: "/a /b", _headers: "/*\n X-A: 1" })
-    assert.deepStrictEqual([Object.keys(Project.filesOf({ assets })), assets.files, notices], [
-      [".shoal-site.json", "index.html"],
-      1,
-      []
-    ])
+    assert.deepStrictEqual(
+      [Object.keys(Project.filesOf({ assets })), assets.files, notices],
+      [[".shoal-site.json", "index.html"], 1, []]
+    )
   })
 
   it("reads UTF-8 and UTF-16 with a BOM, and names an unreadable file", () => {

@@ -164,10 +164,10 @@ describe("KeyOption", () => {
     const hex = Buffer.alloc(32, 0xab).toString("hex")
     for (const given of [one, two, hex, one.slice(0, -5), `"${one}"`, `${one}\n${two}`, one.replaceAll("B", "-")]) {
       for (
-        const [name, attempt] of [["SHOAL_KEY_FILE", () => read({}, { SHOAL_KEY_FILE: given })], [
-          "--key-file",
-          () => read({ keyFile: given })
-        ]] as const
+        const [name, attempt] of [
+          ["SHOAL_KEY_FILE", () => read({}, { SHOAL_KEY_FILE: given })],
+          ["--key-file", () => read({ keyFile: given })]
+        ] as const
       ) {
         const failed = await attempt().then(() => "accepted", String)
         assert.include(

@@ -189,9 +189,12 @@ describe("shoal machine add", { concurrent: false }, () => {
   const nginx = `LISTEN 0      511    0.0.0.0:80   0.0.0.0:*    users:(("nginx",pid=7,fd=6))`
   it.each([
     ["unreachable", "timed out", { "connect.fail": "255\nssh: connect to host new port 22: Connection timed out" }, {}],
-    ["host-key", "ssh-keygen -R", {
-      "connect.fail": "255\n@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nHost key verification failed."
-    }, {}],
+    [
+      "host-key",
+      "ssh-keygen -R",
+      { "connect.fail": "255\n@ WARNING: REMOTE HOST IDENTIFICATION HAS CHANGED! @\nHost key verification failed." },
+      {}
+    ],
     ["ssh-denied", "publickey", { "connect.fail": "255\nroot@new: Permission denied (publickey)." }, {}],
     ["not-root", "without a password", { "survey.fail": "1\nsudo: a password is required" }, {}],
     ["not-root", "as root", { "survey.fail": "127\nbash: line 1: sudo: command not found" }, {}],

@@ -32,10 +32,10 @@ const remove = ({ answer, env = {}, flags, interactive = true, preview }: Case) 
   const stdin = Object.assign(new PassThrough(), { isTTY: true })
   if (answer !== undefined) stdin.end(answer)
   const before = removals
-  const run = Projects.remove({ server: node.url, json: false, cancelJobs: false, yes: false, ...flags }, {
-    name: "shop",
-    ...preview && { preview }
-  }).pipe(
+  const run = Projects.remove(
+    { server: node.url, json: false, cancelJobs: false, yes: false, ...flags },
+    { name: "shop", ...preview && { preview } }
+  ).pipe(
     Effect.provideService(Session, {
       ...session,
       env,

@@ -45,11 +45,14 @@ describe("An environment", () => {
   it("gets a credential file only if its own settings list it", async () => {
     const key = { private_key: "-----BEGIN PRIVATE KEY-----" }
     const withKey = (staging: object) =>
-      bundle({
-        "index.js": `import key from "./account.json"\nexport default () => Response.json(key)`,
-        "account.json": key,
-        "function.json": { files: ["account.json"], environments: { staging } }
-      }, { environment: "staging" })
+      bundle(
+        {
+          "index.js": `import key from "./account.json"\nexport default () => Response.json(key)`,
+          "account.json": key,
+          "function.json": { files: ["account.json"], environments: { staging } }
+        },
+        { environment: "staging" }
+      )
     assert.match(await Projects.failure(withKey({})), /account\.json.* may hold production's credentials/)
     assert.strictEqual((await withKey({ files: ["account.json"] })).name, "shop-staging")
   })
@@ -107,10 +110,10 @@ describe("A deploy", () => {
   it("keeps a route's schedule apart from the one that the flags set", async () => {
     const files = { "function.json": { routes: [{ schedule: "@daily", file: "a.js" }] }, "a.js": handler }
     const { options } = await bundle(files, { schedule: ["@hourly"], schedulePath: "/b" })
-    assert.deepStrictEqual(options.schedules, [{ cron: "@hourly", path: "/b" }, {
-      cron: "@daily",
-      path: "/.schedule/a-js"
-    }])
+    assert.deepStrictEqual(options.schedules, [
+      { cron: "@hourly", path: "/b" },
+      { cron: "@daily", path: "/.schedule/a-js" }
+    ])
   })
 
   it("runs Google's framework if the handler only registers with it", async () => {
@@ -223,11 +226,14 @@ describe("A group", () => {
     const refusals: ReadonlyArray<readonly [Projects.Files, RegExp]> = [
       [grouped({ "index.js": `await import(process.env.NAME)\n${handler}` }), /loads modules at runtime/],
       [
-        grouped({
-          "index.js": `import "native"\n${handler}`,
-          "node_modules/native/package.json": { name: "native" },
-          "node_modules/native/index.js": ""
-        }, { external: ["native"] }),
+        grouped(
+          {
+            "index.js": `import "native"\n${handler}`,
+            "node_modules/native/package.json": { name: "native" },
+            "node_modules/native/index.js": ""
+          },
+          { external: ["native"] }
+        ),
         /native is external/
       ],
       [grouped({ "index.html": "<p>" }), /static site/],

@@ -36,9 +36,10 @@ describe("A project with routes", () => {
     const code = Object.keys(paths).map((name) =>
       `export const ${name} = (_: Request, env, { params }) => new Response("${name} " + Object.entries(params))`
     )
-    const app = await start({ routes: [...routes, { path: "/admin", blocked: "no check" }] }, {
-      "a.ts": code.join("\n")
-    })
+    const app = await start(
+      { routes: [...routes, { path: "/admin", blocked: "no check" }] },
+      { "a.ts": code.join("\n") }
+    )
     assert.strictEqual(app.runtime, "worker")
     assert.match(app.printed, /GET,PUT \/users\/:user-id +a\.ts#one \(fetch\)\n[^]*ANY \/admin +blocked: no check/)
     await answers(app, {
@@ -88,8 +89,10 @@ describe("A project with routes", () => {
   })
 
   it("streams a listener's response, reports its errors and opens no port for it", async () => {
-    const app = await start({ type: "node", routes: [{ path: "/*", file: "server.js" }] }, {
-      "server.js": `
+    const app = await start(
+      { type: "node", routes: [{ path: "/*", file: "server.js" }] },
+      {
+        "server.js": `
         let open
         const server = require("node:http").createServer(async (req, res) => {
           if (req.url === "/throw") throw new Error("broken")
@@ -100,7 +103,8 @@ describe("A project with routes", () => {
           res.end(server.listening + " " + req.socket.remoteAddress + " " + req.headers.host)
         })
         setTimeout(() => server.listen(3999), 10)`
-    })
+      }
+    )
     assert.include(await app.text("/throw"), "500 Error: broken")
     assert.strictEqual((await app.call("/cut")).status, 500)
     assert.lengthOf((await app.call("POST /large", { body: "y".repeat(1e5) })).body, 1e6)
@@ -114,11 +118,14 @@ describe("A project with routes", () => {
   })
 
   it.each(["worker", "process"])("runs a Worker in the older format, as a %s", async (runtime) => {
-    const app = await start({ type: "cloudflare", runtime, env: { MODE: "test" } }, {
-      "index.js": `import { env } from "cloudflare:workers"
+    const app = await start(
+      { type: "cloudflare", runtime, env: { MODE: "test" } },
+      {
+        "index.js": `import { env } from "cloudflare:workers"
         addEventListener("fetch", ({ request, respondWith }) =>
           respondWith(new Response([MODE, env.MODE, request.headers.get("cf-connecting-ip")].join())))`
-    })
+      }
+    )
     assert.strictEqual(await app.text("/", { headers: { "cf-connecting-ip": "forged" } }), "200 test,test,192.0.2.7")
   })
 
@@ -130,12 +137,15 @@ describe("A project with routes", () => {
     ["worker", `export * from "./listener.js"`, "200 x"],
     ["worker", "export default { fetch: respond }", "200 unset"]
   ])("defines globals before the first line only in the older format: %s, %s", async (runtime, code, expected) => {
-    const app = await start({ type: "cloudflare", runtime, env: { PASSWORD: "x" } }, {
-      "settings.js": `export default typeof PASSWORD === "undefined" ? "unset" : PASSWORD`,
-      "listener.js":
-        `import text from "./settings.js"; addEventListener("fetch", (e) => e.respondWith(new Response(text)))`,
-      "index.js": `import password from "./settings.js"; const respond = () => new Response(password); ${code}`
-    })
+    const app = await start(
+      { type: "cloudflare", runtime, env: { PASSWORD: "x" } },
+      {
+        "settings.js": `export default typeof PASSWORD === "undefined" ? "unset" : PASSWORD`,
+        "listener.js":
+          `import text from "./settings.js"; addEventListener("fetch", (e) => e.respondWith(new Response(text)))`,
+        "index.js": `import password from "./settings.js"; const respond = () => new Response(password); ${code}`
+      }
+    )
     assert.strictEqual(await app.text("/"), expected)
   })
 
@@ -144,12 +154,15 @@ describe("A project with routes", () => {
     [`new AbortController().signal.addEventListener("abort", () => {}); require("router").fire(respond)`, "200 string"],
     [`for (const type of ["fetch"]) addEventListener(type, (event) => event.respondWith(respond()))`, "200 string"]
   ])("gives a CommonJS Worker globals only if it may listen for requests: %s", async (code, expected) => {
-    const app = await start({ type: "cloudflare", env: { PASSWORD: "x" } }, {
-      "index.js": `const seen = typeof PASSWORD; const respond = () => new Response(seen)
+    const app = await start(
+      { type: "cloudflare", env: { PASSWORD: "x" } },
+      {
+        "index.js": `const seen = typeof PASSWORD; const respond = () => new Response(seen)
         ${code}
         module.exports = { fetch: respond }`,
-      "node_modules/router/index.js": `exports.fire = (f) => addEventListener("fetch", (_) => _.respondWith(f()))`
-    })
+        "node_modules/router/index.js": `exports.fire = (f) => addEventListener("fetch", (_) => _.respondWith(f()))`
+      }
+    )
     assert.strictEqual(await app.text("/"), expected)
   })
 
@@ -173,9 +186,10 @@ describe("A project with routes", () => {
     ["vercel", edge, `new Request(request.url, { keepalive: true, method: "POST", body: "a" }).keepalive`],
     ["vercel", edge, `new Request(new Request(request, { mode: "no-cors" }), { method: "PUT" }).method === "PUT"`]
   ])("lets a handler for %s read what Node.js gives it: %#", async (type, exported, check) => {
-    const app = await start({ type, routes: [{ path: "/*", file: "index.js" }] }, {
-      "index.js": `const handle = (request) => new Response(String(${check}))\n${exported}`
-    })
+    const app = await start(
+      { type, routes: [{ path: "/*", file: "index.js" }] },
+      { "index.js": `const handle = (request) => new Response(String(${check}))\n${exported}` }
+    )
     assert.strictEqual(await app.text("/"), "200 true")
   })
 
@@ -184,34 +198,43 @@ describe("A project with routes", () => {
     await using _ = origin
     await once(origin, "listening")
     const url = `http://127.0.0.1:${Object(origin.address()).port}/`
-    const app = await start({ type: "vercel", routes: [{ path: "/*", file: "index.js" }] }, {
-      "index.js": `const handle = async () => {
+    const app = await start(
+      { type: "vercel", routes: [{ path: "/*", file: "index.js" }] },
+      {
+        "index.js": `const handle = async () => {
         const response = await fetch(new Request("${url}", { keepalive: true, referrer: "${url}from" }), {})
         return new Response(await response.text() + (response.constructor === Response))
       }\n${edge}`
-    })
+      }
+    )
     assert.strictEqual(await app.text("/"), `200 ${url}fromtrue`)
   })
 
   it("keeps the headers of a Lambda wrapper that was written for older versions of Node.js", async () => {
-    const app = await start({ type: "lambda" }, {
-      "index.js": `exports.handler = async () => {
+    const app = await start(
+      { type: "lambda" },
+      {
+        "index.js": `exports.handler = async () => {
         const response = Object.assign(new (require("node:http").ServerResponse)({}), { _headers: {} })
         return { statusCode: 200, headers: response.setHeader("content-type", "text/csv")._headers }
       }`
-    })
+      }
+    )
     assert.strictEqual((await app.call("/")).headers.get("content-type"), "text/csv")
   })
 
   it("lets a Lambda wrapper reach its app through a Unix socket", async () => {
-    const app = await start({ type: "lambda-rest" }, {
-      "index.js": `const http = require("http"), socketPath = require("os").tmpdir() + "/" + crypto.randomUUID()
+    const app = await start(
+      { type: "lambda-rest" },
+      {
+        "index.js": `const http = require("http"), socketPath = require("os").tmpdir() + "/" + crypto.randomUUID()
         const server = http.createServer((req, res) => res.writeHead(201).end())
         exports.handler = (event, context) => void server.listen(socketPath, () => http.get({ socketPath }, (reply) => {
           server.close()
           context.succeed({ statusCode: reply.statusCode })
         }))`
-    })
+      }
+    )
     assert.strictEqual(await app.text("/"), "201")
   })
 
@@ -233,11 +256,14 @@ describe("A project with routes", () => {
 
   it("calls the handlers of OpenFaaS's classic template", async () => {
     const routes = ["later", "promised", "failed"].map((name) => ({ path: `/${name}`, file: "a.js", export: name }))
-    const app = await start({ type: "openfaas-classic", routes }, {
-      "a.js": `exports.later = async (text, done) => void setTimeout(done, 1, null, { text })
+    const app = await start(
+      { type: "openfaas-classic", routes },
+      {
+        "a.js": `exports.later = async (text, done) => void setTimeout(done, 1, null, { text })
         exports.promised = async (text) => "got " + text
         exports.failed = (text, done) => done(new Error("broken"))`
-    })
+      }
+    )
     const replies = await Promise.all(routes.map(({ path }) => app.text(`POST ${path}`, { body: "a" })))
     assert.deepStrictEqual(replies.slice(0, 2), [`200 {"text":"a"}`, "200 got a"])
     assert.match(replies[2] ?? "", /^500/)
@@ -245,26 +271,32 @@ describe("A project with routes", () => {
 
   it("calls Pages Functions, which may pass a body on as a stream", async () => {
     const routes = [{ path: "/:id/:rest*", file: "a.js", export: "onRequest", overridesFiles: true }]
-    const app = await start({ type: "cloudflare", static: "public", routes }, {
-      "public/a.txt": "file",
-      "a.js": `export const onRequest = [
+    const app = await start(
+      { type: "cloudflare", static: "public", routes },
+      {
+        "public/a.txt": "file",
+        "a.js": `export const onRequest = [
         ({ data, next }) => (data.user = "ada", next()),
         async ({ data, next, params, request }) => request.method === "GET" ? next() : Response.json([
           data.user, params, await new Request(request.url, { method: "POST", body: request.body }).text()
         ])]`
-    })
+      }
+    )
     assert.strictEqual(await app.text("/a.txt"), "200 file")
     assert.strictEqual(await app.text("POST /1/b/c", { body: "x" }), `200 ["ada",{"id":"1","rest":["b","c"]},"x"]`)
   })
 
   it.each(["/admin/*", "/*"])("keeps an escaped path from skipping the check of %s", async (path) => {
     const routes = [{ path, file: "a.js", overridesFiles: true }]
-    const app = await start({ type: "cloudflare", static: "public", routes }, {
-      "public/admin/a.txt": "private",
-      "public/a b.txt": "file",
-      "a.js": `export default { fetch: (request, env) => new URL(request.url).pathname.startsWith("/admin/")
+    const app = await start(
+      { type: "cloudflare", static: "public", routes },
+      {
+        "public/admin/a.txt": "private",
+        "public/a b.txt": "file",
+        "a.js": `export default { fetch: (request, env) => new URL(request.url).pathname.startsWith("/admin/")
         ? new Response("no", { status: 401 }) : env.ASSETS.fetch(request) }`
-    })
+      }
+    )
     await answers(app, {
       "/admin/a.txt": "401 no",
       "/admin%2fa.txt": "307 /admin/a.txt",
@@ -274,10 +306,13 @@ describe("A project with routes", () => {
   })
 
   it("creates a WorkerEntrypoint for each call", async () => {
-    const app = await start({ type: "cloudflare", env: { A: "1" } }, {
-      "index.js": `import { WorkerEntrypoint } from "cloudflare:workers"
+    const app = await start(
+      { type: "cloudflare", env: { A: "1" } },
+      {
+        "index.js": `import { WorkerEntrypoint } from "cloudflare:workers"
         export default class extends WorkerEntrypoint { fetch({ method }) { return new Response(method + this.env.A) } }`
-    })
+      }
+    )
     assert.strictEqual(await app.text("/"), "200 GET1")
   })
 
@@ -296,10 +331,13 @@ describe("A project with routes", () => {
   })
 
   it("loads packages that use the APIs of older versions of Node.js", async () => {
-    const app = await start({ type: "vercel" }, {
-      "index.js": `const { equal } = require("buffer").SlowBuffer.prototype
+    const app = await start(
+      { type: "vercel" },
+      {
+        "index.js": `const { equal } = require("buffer").SlowBuffer.prototype
         module.exports = (req, res) => res.json(require("util").isString(req.url))`
-    })
+      }
+    )
     assert.strictEqual(await app.text("/"), "200 true")
   })
 
@@ -313,15 +351,18 @@ describe("A project with routes", () => {
     const routes = ["ok", "first", "second", "unbuilt"].map((name) => ({ path: `/${name}`, file: `${name}.js` }))
     const guarded = `const { token } = require("./config.js")
       module.exports = (req, res) => res.end(req.headers.token === token ? "secret" : "denied")`
-    const app = await start({ type: "vercel", static: ".", independent: true, routes }, {
-      "index.html": "home",
-      "ok.js": `module.exports = (req, res) => res.end("ok")`,
-      "config.js": `if (!process.env.TOKEN) throw new Error("no token")\nexports.token = process.env.TOKEN`,
-      "first.js": guarded,
-      "second.js": guarded,
-      "unbuilt.js": `require("./users.json"); require("not-installed")`,
-      "users.json": "[]"
-    })
+    const app = await start(
+      { type: "vercel", static: ".", independent: true, routes },
+      {
+        "index.html": "home",
+        "ok.js": `module.exports = (req, res) => res.end("ok")`,
+        "config.js": `if (!process.env.TOKEN) throw new Error("no token")\nexports.token = process.env.TOKEN`,
+        "first.js": guarded,
+        "second.js": guarded,
+        "unbuilt.js": `require("./users.json"); require("not-installed")`,
+        "users.json": "[]"
+      }
+    )
     const failed = "500 This route's handler failed to load. See the function's logs."
     await answers(app, {
       "/": "200 home",
@@ -345,9 +386,10 @@ describe("A project with routes", () => {
   })
 
   it("gives a scheduled Netlify function a JSON body", async () => {
-    const app = await start({ type: "netlify", routes: [{ schedule: "0 3 * * *", file: "a.js" }] }, {
-      "a.js": "export default async (request) => Response.json(await request.json())"
-    })
+    const app = await start(
+      { type: "netlify", routes: [{ schedule: "0 3 * * *", file: "a.js" }] },
+      { "a.js": "export default async (request) => Response.json(await request.json())" }
+    )
     assert.strictEqual(await app.text("POST /.schedule/a-js", run), "200 {}")
   })
 

@@ -19,8 +19,7 @@ const freePort = (): Promise<number> =>
     })
   })
 
-const sourceWith = (text: string) =>
-  `interface Order {\n  readonly item: string\n}\n\nexport default (): Response => {
+const sourceWith = (text: string) => `interface Order {\n  readonly item: string\n}\n\nexport default (): Response => {
   const order: Order = { item: "${text}" + process.env.SUFFIX }
   return Response.json(order)
 }\n`

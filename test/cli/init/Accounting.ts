@@ -73,10 +73,11 @@ export const samples: Record<string, Sample> = {
     marker: "vercel.json",
     config: {
       builds: [{ src: "api/a.js", use: "@vercel/node", config: { includeFiles: ["data/**"] } }],
-      routes: [{ src: "/a", headers: { "X-A": "1" }, continue: true }, { handle: "filesystem" }, {
-        src: "/(.*)",
-        dest: "/api/a.js"
-      }]
+      routes: [
+        { src: "/a", headers: { "X-A": "1" }, continue: true },
+        { handle: "filesystem" },
+        { src: "/(.*)", dest: "/api/a.js" }
+      ]
     }
   },
   netlify: {

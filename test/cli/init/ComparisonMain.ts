@@ -23,11 +23,10 @@ Project.write(cwd, { "package.json": "{}", ...Object.fromEntries(texts) })
 const { bin } = Installed.get()
 const env = { PATH: process.env["PATH"], HOME: root, DO_NOT_TRACK: "1" }
 execFileSync(process.execPath, [bin, "init"], { cwd, env })
-const children = [[bin, "dev", "--nodes=1", "--port=8080", "."], [
-  Path.join(packages, "reference.mjs"),
-  runtime,
-  "3000"
-]]
+const children = [
+  [bin, "dev", "--nodes=1", "--port=8080", "."],
+  [Path.join(packages, "reference.mjs"), runtime, "3000"]
+]
   .map((args) => spawn(process.execPath, args, { cwd, env, detached: true, stdio: ["ignore", 2, 2] }))
 
 const observe = async (

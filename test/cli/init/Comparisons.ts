@@ -45,8 +45,7 @@ export const requests: Readonly<Record<string, RequestInit & { readonly url?: st
   )
 }
 
-const fetchHandler = (extra: string) =>
-  `async (request, second, third) => {
+const fetchHandler = (extra: string) => `async (request, second, third) => {
   const url = new URL(request.url)
   switch (url.searchParams.get("do")) {
     case "text": return new Response("é", { status: 201 })
@@ -63,8 +62,7 @@ const fetchHandler = (extra: string) =>
   })
 }`
 
-const listener = (extra: string) =>
-  `(req, res) => {
+const listener = (extra: string) => `(req, res) => {
   switch (req.query.do) {
     case "text": return res.status(201).send("é")
     case "bytes": return res.send(Buffer.of(0, 255))
@@ -77,8 +75,7 @@ const listener = (extra: string) =>
   res.json({ method, url, query, cookies, body, header: req.headers["x-mixed"], ${extra} })
 }`
 
-const lambda = (extra: string) =>
-  `async (event) => {
+const lambda = (extra: string) => `async (event) => {
   switch (event.queryStringParameters?.do) {
     case "text": return { statusCode: 201, body: "é" }
     case "bytes": return { statusCode: 200, isBase64Encoded: true, body: "AP8=", headers: { "Content-Type": "image/png" } }

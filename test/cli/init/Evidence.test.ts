@@ -17,24 +17,27 @@ const key = "-----BEGIN PRIVATE KEY-----\r\nMIIE\r\nq7Lm2VxT0aBcD9eFgH1iJw==\r\n
 const asks = { blocked: expect.stringContaining("--site") }
 
 it.each<[string, Projects.Files, object]>([
-  ["a deploy script", {
-    ...built,
-    ...scripts({ deploy: "vite build && npx wrangler pages deploy --branch main ./build/" })
-  }, { static: "build" }],
-  ["a workflow", { ...built, ".github/workflows/a.yml": "  command: pages deploy build --project-name=a\r\n" }, {
-    static: "build"
-  }],
-  ["a site without functions", {
-    "index.html": "",
-    "www/index.html": "",
-    ...scripts({ a: "wrangler pages deploy www" })
-  }, { main: "www" }],
+  [
+    "a deploy script",
+    { ...built, ...scripts({ deploy: "vite build && npx wrangler pages deploy --branch main ./build/" }) },
+    { static: "build" }
+  ],
+  [
+    "a workflow",
+    { ...built, ".github/workflows/a.yml": "  command: pages deploy build --project-name=a\r\n" },
+    { static: "build" }
+  ],
+  [
+    "a site without functions",
+    { "index.html": "", "www/index.html": "", ...scripts({ a: "wrangler pages deploy www" }) },
+    { main: "www" }
+  ],
   ["a script that publishes the root", { ...built, ...scripts({ a: "wrangler pages deploy ." }) }, { static: "." }],
-  ["Netlify's configuration before a script", {
-    "index.html": "",
-    "netlify.toml": `build.publish = "www"`,
-    ...scripts({ a: "wrangler pages deploy ." })
-  }, { main: "www" }],
+  [
+    "Netlify's configuration before a script",
+    { "index.html": "", "netlify.toml": `build.publish = "www"`, ...scripts({ a: "wrangler pages deploy ." }) },
+    { main: "www" }
+  ],
   ["a root without a rival", pages, { static: "." }],
   ["a root beside a build", built, asks],
   ["an unbuilt project", { ...pages, ...scripts({ build: "vite build" }), "functions/_middleware.js": "" }, asks],
@@ -42,38 +45,50 @@ it.each<[string, Projects.Files, object]>([
     ...built,
     ...scripts({ a: "wrangler pages deploy .", b: "wrangler pages deploy build" })
   }, asks],
-  ["_worker.js", { "index.html": "", "_worker.js": code }, {
-    static: ".",
-    routes: [{ file: "_worker.js", overridesFiles: true }]
-  }],
-  ["a nested _worker.js", { "www/index.html": "", "www/_worker.js": code }, {
-    static: "www",
-    routes: [{ file: "www/_worker.js" }]
-  }],
-  ["a _worker.js outside the site", { "public/index.html": "", "_worker.js": code }, {
-    blocked: expect.stringContaining("_worker.js")
-  }],
-  ["the production settings of Pages", {
-    ...pages,
-    "wrangler.json": {
-      pages_build_output_dir: ".",
-      vars: { OPEN: "yes" },
-      env: { production: { vars: { OPEN: "no" } } }
-    }
-  }, { env: { OPEN: "no" }, environments: { production: { env: { OPEN: "no" } } } }],
-  ["the bindings of a script", { ...pages, ...scripts({ dev: "wrangler pages dev . --r2 FILES --kv=LINKS" }) }, {
-    kv: ["LINKS"],
-    warnings: [expect.stringContaining("FILES is an R2 bucket")]
-  }],
-  ["a lone script", { "index.js": `addEventListener("fetch", () => {})` }, {
-    type: "cloudflare",
-    routes: [{ file: "index.js" }]
-  }],
+  [
+    "_worker.js",
+    { "index.html": "", "_worker.js": code },
+    { static: ".", routes: [{ file: "_worker.js", overridesFiles: true }] }
+  ],
+  [
+    "a nested _worker.js",
+    { "www/index.html": "", "www/_worker.js": code },
+    { static: "www", routes: [{ file: "www/_worker.js" }] }
+  ],
+  [
+    "a _worker.js outside the site",
+    { "public/index.html": "", "_worker.js": code },
+    { blocked: expect.stringContaining("_worker.js") }
+  ],
+  [
+    "the production settings of Pages",
+    {
+      ...pages,
+      "wrangler.json": {
+        pages_build_output_dir: ".",
+        vars: { OPEN: "yes" },
+        env: { production: { vars: { OPEN: "no" } } }
+      }
+    },
+    { env: { OPEN: "no" }, environments: { production: { env: { OPEN: "no" } } } }
+  ],
+  [
+    "the bindings of a script",
+    { ...pages, ...scripts({ dev: "wrangler pages dev . --r2 FILES --kv=LINKS" }) },
+    { kv: ["LINKS"], warnings: [expect.stringContaining("FILES is an R2 bucket")] }
+  ],
+  [
+    "a lone script",
+    { "index.js": `addEventListener("fetch", () => {})` },
+    { type: "cloudflare", routes: [{ file: "index.js" }] }
+  ],
   ["a route with a path", worker({ route: "example.com/api/*" }), { keepDomainPrefix: true }],
   ["a comment", { ...worker(), "a.js": `// é 😀 TODO: use HTMLRewriter\n${code}` }, { type: "cloudflare" }],
-  ["private keys", { ...worker(), ".dev.vars": `A="${key}"\r\noops\r\nB=${key}`, ".env": "ADMIN_TOKEN=1" }, {
-    secrets: ["A", "B"]
-  }],
+  [
+    "private keys",
+    { ...worker(), ".dev.vars": `A="${key}"\r\noops\r\nB=${key}`, ".env": "ADMIN_TOKEN=1" },
+    { secrets: ["A", "B"] }
+  ],
   ["a colon in .dev.vars", { ...worker(), ".dev.vars": `A: "q7Lm"\nB=a: b` }, { secrets: ["A", "B"] }],
   [".env", { ...worker(), ".env": "ADMIN_TOKEN=1\nCLOUDFLARE_API_TOKEN=2" }, { secrets: ["ADMIN_TOKEN"] }],
   [

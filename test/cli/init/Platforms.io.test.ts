@@ -30,8 +30,8 @@ describe("a translated project", () => {
       "wrangler.json": { main: "worker.js" },
       "worker.js": `export default { async fetch(request) {
         const response = await fetch(new Request("http://127.0.0.1:${
-        (origin.address() as AddressInfo).port
-      }/login", request))
+          (origin.address() as AddressInfo).port
+        }/login", request))
         if (!("scheduler" in globalThis)) return response
         await scheduler.wait(1)
         const copy = new Response(response.body.pipeThrough(new IdentityTransformStream()), response)

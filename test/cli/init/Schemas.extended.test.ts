@@ -2,8 +2,8 @@
 import { afterAll, beforeAll, expect, it } from "@effect/vitest"
 import * as Projects from "../deploy/Projects.ts"
 import * as Accounting from "./Accounting.ts"
-import * as Platforms from "./Platforms.ts"
 import type { Schema } from "./Platforms.ts"
+import * as Platforms from "./Platforms.ts"
 
 const projects = Projects.make()
 beforeAll(Platforms.install)

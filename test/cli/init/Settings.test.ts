@@ -27,10 +27,13 @@ const schedulesOf = ({ settings }: { settings: { routes: ReadonlyArray<{ schedul
   settings.routes.flatMap(({ schedule }) => schedule ?? [])
 
 describe("a schedule runs only if it is known to be enabled", () => {
-  it.each([["${strToBool(true)}", 1], ["${strToBool(false)}", 0], ["false", 0], ["${ssm:on, true}", 0], [
-    { Ref: "On" },
-    0
-  ]])(
+  it.each([
+    ["${strToBool(true)}", 1],
+    ["${strToBool(false)}", 0],
+    ["false", 0],
+    ["${ssm:on, true}", 0],
+    [{ Ref: "On" }, 0]
+  ])(
     "with enabled: %j",
     async (enabled, count) => {
       const events = [{ schedule: { rate: "rate(1 day)", enabled } }]
@@ -38,10 +41,13 @@ describe("a schedule runs only if it is known to be enabled", () => {
     }
   )
 
-  it.each([["!Ref Off", 0], ["!Ref On", 1], ["!Ref Unset", 0], ["!If [IsOn, true, false]", 1], [
-    "!If [Unknown, true, true]",
-    0
-  ]])(
+  it.each([
+    ["!Ref Off", 0],
+    ["!Ref On", 1],
+    ["!Ref Unset", 0],
+    ["!If [IsOn, true, false]", 1],
+    ["!If [Unknown, true, true]", 0]
+  ])(
     "with Enabled: %s",
     async (enabled, count) => {
       const declared = `Parameters: { Off: { Default: "false" }, On: { Default: "true" }, Unset: { Type: String } }
@@ -263,10 +269,13 @@ it.each([
 })
 
 it("takes the safe side of a Serverless condition, a computed input and an overridden method", async () => {
-  const { settings } = await serverless({
-    a: { handler: "a.get", url: true, events: [{ schedule: { rate: "rate(1 day)", inputPath: "$.detail" } }] },
-    b: { handler: "a.get", condition: "IsProd", events: [{ httpApi: "GET /debug" }] }
-  }, { resources: { extensions: { ApiGatewayMethodAGet: { Properties: { AuthorizationType: "AWS_IAM" } } } } })
+  const { settings } = await serverless(
+    {
+      a: { handler: "a.get", url: true, events: [{ schedule: { rate: "rate(1 day)", inputPath: "$.detail" } }] },
+      b: { handler: "a.get", condition: "IsProd", events: [{ httpApi: "GET /debug" }] }
+    },
+    { resources: { extensions: { ApiGatewayMethodAGet: { Properties: { AuthorizationType: "AWS_IAM" } } } } }
+  )
   expect(settings).toMatchObject({ routes: [{ path: "/*" }], blocked: expect.stringContaining("access check") })
 })
 

@@ -41,10 +41,12 @@ it("selects each environment of Wrangler's", async () => {
 
 it("keeps a handler if workerd would add nothing, and shares a namespace between its bindings", async () => {
   const id = "0123456789abcdef".repeat(2)
-  const kv_namespaces = [{ binding: "A", id }, { binding: "B", id }, { binding: "C", id: "x" }, {
-    binding: "D",
-    id: "x"
-  }]
+  const kv_namespaces = [
+    { binding: "A", id },
+    { binding: "B", id },
+    { binding: "C", id: "x" },
+    { binding: "D", id: "x" }
+  ]
   const { settings } = await init(worker({ kv_namespaces, ai: { binding: "AI" } }))
   expect(settings).toMatchObject({
     type: "cloudflare",

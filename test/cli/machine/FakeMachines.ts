@@ -31,8 +31,7 @@ export const running = (
 })
 
 /** Only the port check's scripts really run. They need no privileges, and the tests give them loopback addresses. */
-const ssh = (folder: string) =>
-  `#!/bin/bash
+const ssh = (folder: string) => `#!/bin/bash
 echo "$*" >>${folder}/arguments
 while [ "$1" != -- ]; do [ "$1" != -W ] || forward=1; shift; done
 cd "${folder}/$2"

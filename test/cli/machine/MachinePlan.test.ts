@@ -79,14 +79,14 @@ describe("a machine's Node.js", () => {
   const own = (version: string) => system(version, `/opt/shoal/node/v${version}/bin/node`)
 
   it.each([
-    ["a suitable system build", system("22.19.0"), undefined, undefined, "/usr/bin/node"],
-    ["this computer's, if the system's is old", system("20.19.2"), undefined, undefined, "v26.2.0"],
-    ["this computer's, if the system's is 23", system("23.11.0"), undefined, undefined, "v26.2.0"],
+    ["a suitable system build", system("26.0.0"), undefined, undefined, "/usr/bin/node"],
+    ["this computer's, if the system's is old", system("24.11.0"), undefined, undefined, "v26.2.0"],
+    ["this computer's, if a private build is old", own("24.11.0"), undefined, undefined, "v26.2.0"],
     ["never one in a home directory", system("26.2.0", "/home/ada/.nvm/node"), undefined, undefined, "/opt/shoal"],
-    ["the cluster's major version", facts(), own("24.1.0"), undefined, "v24.1.0"],
+    ["the cluster's major version", facts(), own("28.1.0"), undefined, "v28.1.0"],
     ["an update within the major version", own("26.1.0"), undefined, undefined, "v26.2.0"],
     ["no downgrade", own("26.10.0"), undefined, undefined, "v26.10.0"],
-    ["the requested version", system("26.10.0"), undefined, "24.1.0", "v24.1.0"]
+    ["the requested version", system("26.10.0"), undefined, "26.1.0", "v26.1.0"]
   ])("is %s", (_, own, peer, wanted, path) => {
     expect(MachinePlan.chooseNode({ own, peer }, { local: "26.2.0", wanted }).path).toContain(path)
   })

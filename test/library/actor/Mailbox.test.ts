@@ -113,10 +113,10 @@ describe("Mailbox", () => {
       const held = yield* fork(counter.ask<void>((reply) => ({ _tag: "Hold", reply })))
       yield* TestClock.adjust(1)
       yield* Scope.close(scope, Exit.void)
-      assert.deepStrictEqual([yield* Fiber.await(held), yield* Effect.exit(get(counter))], [
-        failure("closed"),
-        failure("closed")
-      ])
+      assert.deepStrictEqual(
+        [yield* Fiber.await(held), yield* Effect.exit(get(counter))],
+        [failure("closed"), failure("closed")]
+      )
     }))
 })
 

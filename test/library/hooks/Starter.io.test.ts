@@ -14,8 +14,10 @@ afterAll(() => rmSync(folder, { recursive: true, force: true }))
 
 const run = (command: string, stdin = "") =>
   Effect.scoped(
-    Effect.flatMap(Starter.make(), (execute) =>
-      execute(command, { stdin, variables: { FOLDER: folder, NAME: "$(false)" } }))
+    Effect.flatMap(
+      Starter.make(),
+      (execute) => execute(command, { stdin, variables: { FOLDER: folder, NAME: "$(false)" } })
+    )
   )
 
 const pids = (file: string, count: number) =>

@@ -57,8 +57,10 @@ describe("Changes", () => {
       const gate = yield* Queue.unbounded<void>()
       const seen: Array<string> = []
       const reading = yield* Effect.forkChild(
-        Stream.runForEach(changes.stream, (change) =>
-          Effect.sync(() => seen.push(show(change))).pipe(Effect.andThen(Queue.take(gate)))),
+        Stream.runForEach(
+          changes.stream,
+          (change) => Effect.sync(() => seen.push(show(change))).pipe(Effect.andThen(Queue.take(gate)))
+        ),
         { startImmediately: true }
       )
       yield* Effect.yieldNow

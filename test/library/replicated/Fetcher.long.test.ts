@@ -10,10 +10,13 @@ describe("a worker's cache misses", () => {
   it.effect("share few round trips, and each get their own value", () =>
     Effect.gen(function*() {
       const { cluster, on } = yield* start("abcd")
-      const values = Array.from({ length: 1500 }, (_, i) =>
-        i % 7 === 0 ? undefined : `${i}`.repeat(i % 500 === 1 ? 20_000 : 1))
-      yield* on("a").run(Effect.forEach(values, (value, i) =>
-        value ? set(`key ${i}`, value) : Effect.void, { concurrency: 256 }))
+      const values = Array.from(
+        { length: 1500 },
+        (_, i) => i % 7 === 0 ? undefined : `${i}`.repeat(i % 500 === 1 ? 20_000 : 1)
+      )
+      yield* on("a").run(
+        Effect.forEach(values, (value, i) => value ? set(`key ${i}`, value) : Effect.void, { concurrency: 256 })
+      )
       yield* Effect.andThen(on("d").run(get("first")), TestClock.adjust(1000))
 
       cluster.net.conditions.latency = [25, 25]

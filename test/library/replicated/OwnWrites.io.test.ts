@@ -23,14 +23,17 @@ it("reads its own write to a key that it has just found absent, on real sockets"
 
   // The three calls are of different kinds, so their requests leave together.
   const race = (round: number) =>
-    Effect.all({
-      other: set("other", `${round}`, { ttl: "1 minute" }),
-      read: Stock.use(({ update }) => update(`${round}`, identity)),
-      found: Effect.replicateEffect(Effect.yieldNow, round % 5).pipe(
-        Effect.andThen(set(`${round}`, "1")),
-        Effect.andThen(get(`${round}`))
-      )
-    }, { concurrency: 3 })
+    Effect.all(
+      {
+        other: set("other", `${round}`, { ttl: "1 minute" }),
+        read: Stock.use(({ update }) => update(`${round}`, identity)),
+        found: Effect.replicateEffect(Effect.yieldNow, round % 5).pipe(
+          Effect.andThen(set(`${round}`, "1")),
+          Effect.andThen(get(`${round}`))
+        )
+      },
+      { concurrency: 3 }
+    )
   const rounds = await member.runPromise(Effect.forEach(Array(500).keys(), race))
   expect(rounds.filter(({ found }) => found !== "1")).toHaveLength(0)
 })

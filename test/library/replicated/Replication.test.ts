@@ -57,10 +57,10 @@ describe("reads", () => {
       assert.strictEqual(role, "worker")
       assert.include(replicas, replica)
       for (const other of "abc") if (other !== replica) yield* cluster.cut(on("d"), on(other))
-      assert.deepStrictEqual([yield* on("d").run(get("apples")), yield* on("d").run(Count.use(({ read }) => read))], [
-        "3",
-        7
-      ])
+      assert.deepStrictEqual(
+        [yield* on("d").run(get("apples")), yield* on("d").run(Count.use(({ read }) => read))],
+        ["3", 7]
+      )
       yield* TestClock.adjust(100)
       yield* on("d").run(get("apples"))
       yield* on("a").run(set("apples", "4"))
@@ -167,11 +167,11 @@ describe("bad input", () => {
     Effect.gen(function*() {
       const { on } = yield* start("ab", layer)
       yield* on("a").run(set("apples", "3"))
-      const cases = [["a", "", `cannot store the key "apples"`], ["b", "", `cannot store the key "apples"`], [
-        "b",
-        "x".repeat(2 ** 20),
-        "limited to 1 MiB"
-      ]] as const
+      const cases = [
+        ["a", "", `cannot store the key "apples"`],
+        ["b", "", `cannot store the key "apples"`],
+        ["b", "x".repeat(2 ** 20), "limited to 1 MiB"]
+      ] as const
       for (const [name, value, cause] of cases) {
         const error = yield* on(name).run(Effect.flip(set("apples", value)))
         assert.instanceOf(error, Handover.InvalidEntry)
@@ -304,16 +304,18 @@ describe("elections", () => {
   it.effect("each group elects its own master, and keeps it when the metadata changes", () =>
     Effect.gen(function*() {
       const groups: Record<string, string> = { a: "orders", b: "search", d: "orders", e: "search" }
-      const { on } = yield* start("abcdef", ({ name }) =>
-        Layer.provideMerge(states(), Roles.layerWith({ group: groups[name] })))
-      yield* on("a").run(Membership.Membership.use(({ setMetadata }) =>
-        setMetadata(new TextEncoder().encode("{}"))
-      ))
+      const { on } = yield* start(
+        "abcdef",
+        ({ name }) => Layer.provideMerge(states(), Roles.layerWith({ group: groups[name] }))
+      )
+      yield* on("a").run(Membership.Membership.use(({ setMetadata }) => setMetadata(new TextEncoder().encode("{}"))))
       for (const name of "def") yield* on(name).run(set("owner", name))
       yield* on("b").stop
       yield* TestClock.adjust("1 second")
-      const found = yield* Effect.forEach("acdef", (name) =>
-        on(name).run(Effect.all([Effect.map(roles, ({ master }) => `${master}`), get("owner")])))
+      const found = yield* Effect.forEach(
+        "acdef",
+        (name) => on(name).run(Effect.all([Effect.map(roles, ({ master }) => `${master}`), get("owner")]))
+      )
       assert.deepStrictEqual(found, [["a", "d"], ["c", "f"], ["a", "d"], ["e", "e"], ["c", "f"]])
     }).pipe(quiet))
 
@@ -321,10 +323,10 @@ describe("elections", () => {
     Effect.gen(function*() {
       const two = Layer.provide(Roles.layerWith({ group: "search" }), Roles.layerWith({ group: "orders" }))
       for (
-        const [layer, cause] of [[two, "already elects"], [
-          Roles.layerWith({ group: "x".repeat(59) }),
-          "58 bytes"
-        ]] as const
+        const [layer, cause] of [
+          [two, "already elects"],
+          [Roles.layerWith({ group: "x".repeat(59) }), "58 bytes"]
+        ] as const
       ) {
         const defect = yield* Effect.catchDefect(start("a", layer), Effect.succeed)
         assert.include(String(defect), cause)

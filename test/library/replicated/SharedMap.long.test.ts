@@ -132,10 +132,10 @@ describe("a partition", () => {
       yield* cluster.heal
       while (!logs.some((line) => line.includes("a merge left a map over its size limit"))) yield* TestClock.adjust(20)
       yield* on("b").kill
-      assert.deepStrictEqual([yield* on("a").run(get("small")), (yield* on("a").run(get("right 9")))?.length], [
-        "1",
-        large.length
-      ])
+      assert.deepStrictEqual(
+        [yield* on("a").run(get("small")), (yield* on("a").run(get("right 9")))?.length],
+        ["1", large.length]
+      )
       assert.include((yield* on("a").run(Effect.flip(set("more", "1")))).message, "larger than 256 MiB")
       yield* on("a").run(Effect.andThen(Effect.forEach(Array(10).keys(), (i) => remove(`left ${i}`)), set("more", "1")))
     }))

@@ -137,10 +137,10 @@ describe("a shared map", () => {
   it.effect("rejects options that cannot work", () =>
     Effect.gen(function*() {
       for (
-        const [options, cause] of [[{ prefer: "available" as never }, `or "availability"`], [
-          { maxStaleness: 10 },
-          "1 second"
-        ]] as const
+        const [options, cause] of [
+          [{ prefer: "available" as never }, `or "availability"`],
+          [{ maxStaleness: 10 }, "1 second"]
+        ] as const
       ) {
         assert.include(String(yield* Effect.catchDefect(start("a", options), Effect.succeed)), cause)
       }

@@ -145,11 +145,14 @@ describe("the updates of a shared map", () => {
       yield* on("a").fork(Effect.forever(Effect.delay(Effect.suspend(() => set("k", String(++n))), 5)))
       yield* TestClock.adjust(300)
       const before = n
-      const read = Effect.tap(Stock.use(({ update }) => update("k", identity)), (value) =>
-        Effect.map(get("k"), (later) => {
-          assert.isAtLeast(Number(Option.getOrThrow(value)), before)
-          assert.isAtLeast(Number(later), Number(Option.getOrThrow(value)))
-        }))
+      const read = Effect.tap(
+        Stock.use(({ update }) => update("k", identity)),
+        (value) =>
+          Effect.map(get("k"), (later) => {
+            assert.isAtLeast(Number(Option.getOrThrow(value)), before)
+            assert.isAtLeast(Number(later), Number(Option.getOrThrow(value)))
+          })
+      )
       assert.isBelow(yield* on("c").run(timed(read)), 40)
     }))
 

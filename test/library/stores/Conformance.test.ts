@@ -84,11 +84,11 @@ const cases: Record<string, Effect.Effect<void, Error | string, Stores>> = {
   }),
   "expires persisted values": Effect.scoped(Effect.gen(function*() {
     const store = yield* backing("cache")
-    yield* store.setMany([["short", { n: 0 }, undefined], ["short", { n: 1 }, Duration.seconds(1)], [
-      "kept",
-      [2],
-      undefined
-    ]])
+    yield* store.setMany([
+      ["short", { n: 0 }, undefined],
+      ["short", { n: 1 }, Duration.seconds(1)],
+      ["kept", [2], undefined]
+    ])
     yield* store.set("zero", { n: 3 }, Duration.zero)
     yield* expect(store.getMany(["short", "kept", "zero"]), [{ n: 1 }, [2], undefined])
     yield* Effect.sleep("1100 millis")

@@ -150,9 +150,11 @@ describe("SharedStores", () => {
     Effect.gen(function*() {
       const { b } = yield* begin()
       const isAdmitted = (window: Duration.Input) =>
-        b.run(RateLimiter.RateLimiter.use(({ consume }) =>
-          Effect.isSuccess(consume({ key: "ada", algorithm: "token-bucket", limit: 1, window }))
-        ))
+        b.run(
+          RateLimiter.RateLimiter.use(({ consume }) =>
+            Effect.isSuccess(consume({ key: "ada", algorithm: "token-bucket", limit: 1, window }))
+          )
+        )
       assert.isTrue(yield* isAdmitted("1 second"))
       assert.isFalse(yield* isAdmitted("1 hour"))
       yield* TestClock.adjust("2 seconds")

@@ -31,10 +31,10 @@ describe("Gossip", () => {
 
   it("orders equal sizes oldest or newest first, even after requeuing", () => {
     for (
-      const { newestFirst, order } of [{ newestFirst: false, order: [1, 2, 3] }, {
-        newestFirst: true,
-        order: [3, 2, 1]
-      }]
+      const { newestFirst, order } of [
+        { newestFirst: false, order: [1, 2, 3] },
+        { newestFirst: true, order: [3, 2, 1] }
+      ]
     ) {
       const self = queue({ newestFirst })
       for (const key of [1, 2, 3]) add(self, key, 100)

@@ -18,11 +18,16 @@ it.live("an agent reports a new member after a defect in each of its loops", () 
     const addresses = yield* Queue.unbounded<string>()
     const start = (name: string, join: ReadonlyArray<string>) =>
       Effect.forkScoped(Effect.tapCause(
-        Agent.run({ ...config, name, join }, {
-          onReady: ({ gossip }) => Effect.asVoid(Queue.offer(addresses, gossip)),
-          onChange: (change) =>
-            name === "a" && change._tag === "Joined" ? Effect.asVoid(Queue.offer(joins, change.member.id)) : Effect.void
-        }),
+        Agent.run(
+          { ...config, name, join },
+          {
+            onReady: ({ gossip }) => Effect.asVoid(Queue.offer(addresses, gossip)),
+            onChange: (change) =>
+              name === "a" && change._tag === "Joined"
+                ? Effect.asVoid(Queue.offer(joins, change.member.id))
+                : Effect.void
+          }
+        ),
         Effect.logError
       ))
     yield* start("a", [])

@@ -39,8 +39,10 @@ const query = (file: string, sql: string) => {
   return Object.values(database.prepare(sql).get() ?? {})
 }
 
-const fill = (table: string, rows: number) =>
-  `create table ${table} (v, padding); with recursive n(i) as (select 1 union all select i + 1 from n where i < ${rows})
+const fill = (
+  table: string,
+  rows: number
+) => `create table ${table} (v, padding); with recursive n(i) as (select 1 union all select i + 1 from n where i < ${rows})
   insert into ${table} select 0, randomblob(1000) from n;`
 
 it.live.each(

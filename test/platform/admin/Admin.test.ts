@@ -137,10 +137,13 @@ describe("Admin", () => {
     for (const id of ["a", "b", "c"]) assert.strictEqual(cluster.live(id, "hello"), version)
     assert.notProperty(listed(), "rollout")
     assert.deepInclude(ask("b", "POST", path, { action: "abort" }).body, { reason: "rollout-decided" })
-    const wrong = [{ shares: [] }, { shares: [50, 10] }, { shares: [100] }, { shares: [0.001] }, {
-      shares: [10],
-      calls: 0
-    }]
+    const wrong = [
+      { shares: [] },
+      { shares: [50, 10] },
+      { shares: [100] },
+      { shares: [0.001] },
+      { shares: [10], calls: 0 }
+    ]
     for (const rollout of wrong) assert.deepInclude(deploy("4", rollout).body, { reason: "bad-request" })
   })
 

@@ -57,8 +57,11 @@ describe("AdminApi", () => {
       const { ask, cluster } = started()
       const bundle = new TextEncoder().encode("export default () => 1")
       const service = "hello" as never
-      const deployed = yield* using(ask, ({ functions }) =>
-        functions.deploy({ payload: { service, bundle, env: { A: "1" }, limits: { timeoutMs: 1000 } } }))
+      const deployed = yield* using(
+        ask,
+        ({ functions }) =>
+          functions.deploy({ payload: { service, bundle, env: { A: "1" }, limits: { timeoutMs: 1000 } } })
+      )
       assert.deepInclude(deployed, { name: "hello", nodes: ["a", "b", "c"] })
       cluster.world.runFor(100)
       const [members, status, first, described] = yield* using(ask, (client) =>
@@ -69,9 +72,7 @@ describe("AdminApi", () => {
           client.functions.describe({ params: { name: "hello" } })
         ]))
       assert.deepStrictEqual(
-        members.body.map(({ id }) =>
-          id
-        ),
+        members.body.map(({ id }) => id),
         ["a", "b"]
       )
       assert.deepStrictEqual(members.headers, { "x-shoal-next": "b" })
@@ -102,11 +103,14 @@ describe("AdminApi", () => {
     Effect.gen(function*() {
       const { ask } = started()
       const texts = (query: Parameters<AdminApi.Client["cluster"]["logs"]>[0]["query"]) =>
-        using(ask, ({ cluster }) =>
-          Effect.map(Effect.flatMap(cluster.logs({ query }), Stream.runCollect), (events) =>
-            events.map((event) =>
-              event.event === "line" ? event.text : event.event
-            )))
+        using(
+          ask,
+          ({ cluster }) =>
+            Effect.map(
+              Effect.flatMap(cluster.logs({ query }), Stream.runCollect),
+              (events) => events.map((event) => event.event === "line" ? event.text : event.event)
+            )
+        )
       assert.deepStrictEqual(yield* texts({ function: "hello" }), ["one", "two", "three"])
       assert.deepStrictEqual(yield* texts({ tail: 1, follow: true, level: "warn", since: "10m" }), ["three", "lost"])
     }))

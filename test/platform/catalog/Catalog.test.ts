@@ -446,10 +446,12 @@ describe("a lookup", () => {
     assert.isUndefined(cluster.live("f", "hello"))
     assert.strictEqual(cluster.get(cluster.catalog("f").resolve("hello", undefined)).version, version)
     for (
-      const [name, reference] of [["nothing", undefined], ["hello", "canary"], ["hello", "@ffffff"], [
-        "No",
-        "!"
-      ]] as const
+      const [name, reference] of [
+        ["nothing", undefined],
+        ["hello", "canary"],
+        ["hello", "@ffffff"],
+        ["No", "!"]
+      ] as const
     ) {
       const error = cluster.error(cluster.catalog("f").resolve(name, reference))
       assert.deepStrictEqual([error._tag, error.unavailable], ["NotFound", false])

@@ -39,10 +39,13 @@ describe("LocalToken", () => {
     const find = (
       { challenge = "fresh", client = "127.0.0.1", host = "127.0.0.1", port = 8080, token = own.token }
     ) => {
-      const [, file, , proof] = LocalToken.offer({ ...own, token }, {
-        headers: { "x-shoal-challenge": challenge },
-        socket: { localAddress: host, localPort: port, remoteAddress: client }
-      })
+      const [, file, , proof] = LocalToken.offer(
+        { ...own, token },
+        {
+          headers: { "x-shoal-challenge": challenge },
+          socket: { localAddress: host, localPort: port, remoteAddress: client }
+        }
+      )
       return LocalToken.accept("fresh", {
         headers: { "x-shoal-token-file": file, "x-shoal-token-proof": proof },
         socket: { remoteAddress: "127.0.0.1", remotePort: 8080 }
@@ -50,9 +53,13 @@ describe("LocalToken", () => {
     }
     assert.strictEqual(find({}), own.token)
     assert.strictEqual(find({ host: "::ffff:127.0.0.1" }), own.token)
-    const wrong = [{ token: "guess" }, { port: 81 }, { host: "127.0.0.2" }, { challenge: "old" }, {
-      client: "192.0.2.1"
-    }]
+    const wrong = [
+      { token: "guess" },
+      { port: 81 },
+      { host: "127.0.0.2" },
+      { challenge: "old" },
+      { client: "192.0.2.1" }
+    ]
     for (const change of wrong) assert.isUndefined(find(change), JSON.stringify(change))
   })
 })

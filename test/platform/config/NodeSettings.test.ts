@@ -241,13 +241,10 @@ describe("NodeSettings", () => {
     assert.isTrue(Result.isSuccess(resolved))
     if (Result.isSuccess(resolved)) {
       const { join, label, name, release, tags } = resolved.success
-      assert.deepStrictEqual({ join, label, name, release, tags }, {
-        join: ["127.0.0.1:1"],
-        label: "env",
-        name: "flag",
-        release: "file",
-        tags: { a: "1" }
-      })
+      assert.deepStrictEqual(
+        { join, label, name, release, tags },
+        { join: ["127.0.0.1:1"], label: "env", name: "flag", release: "file", tags: { a: "1" } }
+      )
     }
   })
 

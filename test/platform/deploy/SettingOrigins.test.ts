@@ -93,9 +93,10 @@ describe("a project's deploy", () => {
     world.deploy({ cart: { code: "1", domains: ["a.test", "b.test"] } })
     world.ask("b", "POST", "/system/functions/cart/update", { env: { KEY: "k" }, domains: ["c.test"] })
     world.deploy({ cart: { code: "1", domains: ["a.test"] } })
-    expect([world.state(), world.variables("cart")]).toEqual([{ cart: "1", "a.test": "cart", "c.test": "cart" }, {
-      KEY: "k"
-    }])
+    expect([world.state(), world.variables("cart")]).toEqual([
+      { cart: "1", "a.test": "cart", "c.test": "cart" },
+      { KEY: "k" }
+    ])
 
     world.rollback()
     expect(world.state()).toHaveProperty(["b.test"], "cart")

@@ -74,10 +74,11 @@ describe("a revocation", () => {
   const leases = (grantor: Contacts, now: number): boolean => {
     const caller = new Contacts(0)
     const promised = grantor.grant({ copy: "b" }, latest.term, now)
-    caller.record({ copy: "a", node: "a" }, { _tag: "Answered", promised, offset: 0, isVerified: true, leaseMs }, {
-      askedAt: now,
-      now
-    })
+    caller.record(
+      { copy: "a", node: "a" },
+      { _tag: "Answered", promised, offset: 0, isVerified: true, leaseMs },
+      { askedAt: now, now }
+    )
     return caller.hasLease({ layout: latest, own: "b" }, now)
   }
 

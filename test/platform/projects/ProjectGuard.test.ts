@@ -27,13 +27,16 @@ describe("a deploy that would put an empty namespace in the place of keys", () =
       { domain: site }
     ],
     ["a worker is renamed", [{ old: fn(own) }, { next: fn(own) }], {}],
-    ["a worker is added, and then the old one pruned", [{ old: fn(own) }, { old: fn(own), next: fn(own) }, {
-      next: fn(own)
-    }], {}],
-    ["a server is pruned, and its domain returns with a new one", [{ old: fn(own, site), a: "1" }, { a: "1" }, {
-      a: "1",
-      next: fn(own, site)
-    }], { domain: site }],
+    ["a worker is added, and then the old one pruned", [
+      { old: fn(own) },
+      { old: fn(own), next: fn(own) },
+      { next: fn(own) }
+    ], {}],
+    ["a server is pruned, and its domain returns with a new one", [
+      { old: fn(own, site), a: "1" },
+      { a: "1" },
+      { a: "1", next: fn(own, site) }
+    ], { domain: site }],
     ["a binding is renamed", [{ old: fn(own) }, { old: fn({ USERS: true }) }], {
       to: "old",
       binding: "USERS",
@@ -50,9 +53,11 @@ describe("a deploy that would put an empty namespace in the place of keys", () =
   it.each<[string, Array<ProjectWorld.Functions>]>([
     ["a function is added after the prune", [{ old: fn(own), a: "1" }, { a: "1" }, { a: "1", next: fn(own) }]],
     ["a binding is added after the removal", [{ old: fn(own) }, { old: fn(undefined) }, { old: fn({ USERS: true }) }]],
-    ["a binding is added, and then another removed", [{ old: fn(own) }, { old: fn({ ...own, USERS: true }) }, {
-      old: fn({ USERS: true })
-    }]],
+    ["a binding is added, and then another removed", [
+      { old: fn(own) },
+      { old: fn({ ...own, USERS: true }) },
+      { old: fn({ USERS: true }) }
+    ]],
     ["the neighbor is older than the deploy before", [
       { old: fn(own) },
       { old: fn(own), next: fn(own) },
@@ -75,10 +80,10 @@ describe("a deploy that would put an empty namespace in the place of keys", () =
     ["a binding is only removed", [{ old: fn({ ...own, CACHE: true }) }, { old: fn({ CACHE: true }) }]],
     ["the pruned function always had a neighbor", [{ old: fn(own), a: fn(own) }, { a: fn(own) }]],
     ["the new function has another binding", [{ old: fn(own) }, { next: fn({ CACHE: true }) }]],
-    ["a domain moves to a function without data", [{ old: fn(own, site), a: "1" }, {
-      old: fn(own),
-      a: fn(undefined, site)
-    }]],
+    ["a domain moves to a function without data", [
+      { old: fn(own, site), a: "1" },
+      { old: fn(own), a: fn(undefined, site) }
+    ]],
     ["both share the namespace", [{ old: fn({ DATA: "all" }, site) }, { next: fn({ DATA: "all" }, site) }], ["all"]]
   ])("passes if %s", (_, steps, filled) => expect(run(steps, filled).status).toBe(200))
 

@@ -59,17 +59,18 @@ describe("a three-node upgrade", () => {
 type Step = Rules["step"]
 
 /** Runs the planner on an altered record and undoes the alteration in the result. */
-const withUpgrade = (
-  change: (upgrade: Upgrade.Upgrade) => Upgrade.Upgrade,
-  restore: (after: Upgrade.Upgrade, before: Upgrade.Upgrade) => Upgrade.Upgrade
-): Step =>
-(record, observed) => {
-  const { upgrade } = record
-  if (upgrade === undefined) return Planner.step(record, observed)
-  const action = Planner.step({ ...record, upgrade: change(upgrade) }, observed)
-  if (action._tag !== "Write" || action.record.upgrade === undefined) return action
-  return { _tag: "Write", record: { ...action.record, upgrade: restore(action.record.upgrade, upgrade) } }
-}
+const withUpgrade =
+  (
+    change: (upgrade: Upgrade.Upgrade) => Upgrade.Upgrade,
+    restore: (after: Upgrade.Upgrade, before: Upgrade.Upgrade) => Upgrade.Upgrade
+  ): Step =>
+  (record, observed) => {
+    const { upgrade } = record
+    if (upgrade === undefined) return Planner.step(record, observed)
+    const action = Planner.step({ ...record, upgrade: change(upgrade) }, observed)
+    if (action._tag !== "Write" || action.record.upgrade === undefined) return action
+    return { _tag: "Write", record: { ...action.record, upgrade: restore(action.record.upgrade, upgrade) } }
+  }
 
 const without = (isLeftOut: (duty: NodeTasks.Task) => boolean): Rules["duties"] => (record, own, seen) =>
   NodeTasks.of(record, own, seen).filter((duty) => !isLeftOut(duty))

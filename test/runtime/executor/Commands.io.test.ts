@@ -31,10 +31,11 @@ const command = {
   ...Apps.write(folder.path, { command: [process.execPath, "server.js"] }, { "server.js": server }),
   env: { NAME: "shop" }
 }
-const parent = Apps.write(folder.path, { entry: "parent.js" }, {
-  "parent.js": `require("child_process").fork("server.js")`,
-  "server.js": server
-})
+const parent = Apps.write(
+  folder.path,
+  { entry: "parent.js" },
+  { "parent.js": `require("child_process").fork("server.js")`, "server.js": server }
+)
 
 describe("A server on the instance's port", () => {
   it.each([["a command", command], ["an app's child process", parent]])("streams both ways as %s", async (_, spec) => {
@@ -55,10 +56,10 @@ describe("A server on the instance's port", () => {
   it("can open its output streams by name", async () => {
     const line = `echo to stdout > /dev/stdout && echo to stderr >> /dev/stderr && exec ${process.execPath} server.js`
     const instance = await pool.start(Apps.write(folder.path, { command: line }, { "server.js": server }))
-    assert.deepStrictEqual([(await log.find("to stdout")).level, (await log.find("to stderr")).level], [
-      "info",
-      "error"
-    ])
+    assert.deepStrictEqual(
+      [(await log.find("to stdout")).level, (await log.find("to stderr")).level],
+      ["info", "error"]
+    )
     await instance.stop("tested")
   })
 
@@ -66,18 +67,17 @@ describe("A server on the instance's port", () => {
     const instance = await pool.start(command)
     await log.find("starting shop")
     await waitUntil("a load report", async () => await Calls.call(instance, "/work") && (instance.costMs ?? 0) > 1)
-    assert.deepStrictEqual([await instance.ping(), await instance.isIdle(100), instance.backlog], [
-      true,
-      true,
-      undefined
-    ])
+    assert.deepStrictEqual(
+      [await instance.ping(), await instance.isIdle(100), instance.backlog],
+      [true, true, undefined]
+    )
     const hung = Calls.call(instance, "/hang")
     assert.deepStrictEqual([await instance.isIdle(100), instance.inflight], [false, 1])
     await instance.stop("tested")
-    assert.deepStrictEqual([(await hung).error?.code, (await Calls.call(instance, "/")).error?.code], [
-      "stopped",
-      "stopped"
-    ])
+    assert.deepStrictEqual(
+      [(await hung).error?.code, (await Calls.call(instance, "/")).error?.code],
+      ["stopped", "stopped"]
+    )
     assert.isFalse(await instance.ping())
   })
 

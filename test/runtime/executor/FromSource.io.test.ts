@@ -23,10 +23,15 @@ describe.each(modes)("An executor that starts from source, %s isolation", (mode)
 
 it("runs an app's start script from source", async () => {
   const { pool } = await open("without")
-  const spec = Apps.write(folder.path, { script: "npm start", readsPort: true }, {
-    "package.json": JSON.stringify({ scripts: { start: "node server.js" } }),
-    "server.js": `require("http").createServer((_, out) => out.end(process.env.NODE_OPTIONS)).listen(process.env.PORT)`
-  })
+  const spec = Apps.write(
+    folder.path,
+    { script: "npm start", readsPort: true },
+    {
+      "package.json": JSON.stringify({ scripts: { start: "node server.js" } }),
+      "server.js":
+        `require("http").createServer((_, out) => out.end(process.env.NODE_OPTIONS)).listen(process.env.PORT)`
+    }
+  )
   const app = await pool.start(spec)
   expect((await Calls.call(app, "/")).body).toContain("PreloadMain.ts")
 })

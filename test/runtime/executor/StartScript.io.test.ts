@@ -14,10 +14,11 @@ afterAll(async () => {
 
 const project = (scripts: object, files: Record<string, string>, launch: Launch = {}) => {
   const logs = Calls.lines()
-  const spec = Apps.write(folder.path, { script: "npm start", readsPort: true, ...launch }, {
-    "package.json": JSON.stringify({ name: "shop", version: "1.2.3", scripts }),
-    ...files
-  })
+  const spec = Apps.write(
+    folder.path,
+    { script: "npm start", readsPort: true, ...launch },
+    { "package.json": JSON.stringify({ name: "shop", version: "1.2.3", scripts }), ...files }
+  )
   const start = (changes: Partial<Executor.StartSpec> = {}) => pool.start({ ...spec, onLog: logs.onLog, ...changes })
   const failure = (changes?: Partial<Executor.StartSpec>) =>
     start(changes).then(() => "started", (error: Error) => error.message)
@@ -61,37 +62,46 @@ describe("A start script", () => {
   })
 
   it("serves a fixed port in several instances, also through another program", async () => {
-    const { logs, start } = project({ start: "node launcher.js" }, { "launcher.js": serve(`"fixed"`, "3000") }, {
-      readsPort: false,
-      script: `node -e "require('./launcher.js')"`
-    })
+    const { logs, start } = project(
+      { start: "node launcher.js" },
+      { "launcher.js": serve(`"fixed"`, "3000") },
+      { readsPort: false, script: `node -e "require('./launcher.js')"` }
+    )
     assert.deepStrictEqual(await Promise.all([start().then(get), start().then(get)]), ["fixed", "fixed"])
     assert.isEmpty(logs.seen)
   })
 
   it("serves compiled TypeScript that only exports a handler", async () => {
-    const { start } = project({ start: "tsx watch app.ts" }, {
-      "app.ts": "enum Unsupported {}",
-      "compiled": `export default () => new Response("handler " + import.meta.url.slice(-6))`
-    }, { modules: { "app.ts": { file: "compiled", format: "module" } } })
+    const { start } = project(
+      { start: "tsx watch app.ts" },
+      {
+        "app.ts": "enum Unsupported {}",
+        "compiled": `export default () => new Response("handler " + import.meta.url.slice(-6))`
+      },
+      { modules: { "app.ts": { file: "compiled", format: "module" } } }
+    )
     assert.strictEqual(await get(await start()), "handler app.ts")
   })
 
   it("serves the server that wraps an exported app", async () => {
-    const { start } = project({ start: "node app" }, {
-      "app.js": `module.exports = (req, res) => res.end("secret"); setTimeout(() => { ${serve(`"log in"`)} }, 200)`
-    })
+    const { start } = project(
+      { start: "node app" },
+      { "app.js": `module.exports = (req, res) => res.end("secret"); setTimeout(() => { ${serve(`"log in"`)} }, 200)` }
+    )
     assert.strictEqual(await get(await start()), "log in")
   })
 
   it("proxies to a cluster, or to a server that Shoal cannot enter", async () => {
     const app = `require("cluster").isPrimary ? require("cluster").fork() : ${serve("req.socket.localAddress")}`
     assert.strictEqual(await get(await project({ start: "node app.js" }, { "app.js": app }).start()), "127.0.0.1")
-    const foreign = project({ start: "echo 'INFO: starting' >&2; NODE_OPTIONS= $NODE app.js" }, {
-      "app.js": `require("http").createServer((req, res) => {
+    const foreign = project(
+      { start: "echo 'INFO: starting' >&2; NODE_OPTIONS= $NODE app.js" },
+      {
+        "app.js": `require("http").createServer((req, res) => {
         res.writeHead(302, { location: "http://0.0.0.0:" + process.env.PORT + "/login?a" }).end()
       }).listen(process.env.PORT, "127.0.0.1")`
-    })
+      }
+    )
     const { headers } = await Calls.call(await foreign.start(), "/", { origin: "https://shop.example" })
     assert.deepInclude(headers, ["location", "https://shop.example/login?a"])
     assert.strictEqual((await foreign.logs.find("starting")).level, "info")

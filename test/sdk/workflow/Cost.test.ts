@@ -20,20 +20,20 @@ const layerCounting = (counts: Map<string, number>) =>
       }) as F
     const countReads = (tx: Transaction): Transaction => ({
       ...tx,
-      get: ((key: string, as: never) =>
-        (Object(as).cacheTtl > 0 ? tx.get.bind(tx) : counted("reads", tx.get.bind(tx)))(key, as)) as Transaction["get"]
+      get:
+        ((key: string, as: never) =>
+          (Object(as).cacheTtl > 0 ? tx.get.bind(tx) : counted("reads", tx.get.bind(tx)))(key, as)) as Transaction[
+            "get"
+          ]
     })
     const open = (kv: Transactional): Transactional => ({
       ...kv,
       get: counted("reads", kv.get.bind(kv)),
       list: counted("lists", kv.list.bind(kv)),
       watch: counted("watches", kv.watch.bind(kv)),
-      transaction: (body) =>
-        kv.transaction(counted("commits", (tx: Transaction) =>
-          body(countReads(tx))))
+      transaction: (body) => kv.transaction(counted("commits", (tx: Transaction) => body(countReads(tx))))
     })
-    const kv = (binding: string) =>
-      open(platform.kv(binding) as Transactional)
+    const kv = (binding: string) => open(platform.kv(binding) as Transactional)
     return { ...platform, kv, enqueue: counted("jobs", platform.enqueue) }
   }))
 

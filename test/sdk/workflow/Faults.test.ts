@@ -245,9 +245,10 @@ describe.runIf(isSupported)("an execution's data", () => {
 
 describe("Functions.layerWorkflows", () => {
   const startWith = (settings: object) =>
-    TestFunctions.start({ app: { handler: Functions.run(Functions.layerWorkflows("FLOWS")), ...settings } }, {
-      silent: true
-    })
+    TestFunctions.start(
+      { app: { handler: Functions.run(Functions.layerWorkflows("FLOWS")), ...settings } },
+      { silent: true }
+    )
 
   it.runIf(isSupported)("fails a function's start without its binding, or without transactions", async () => {
     await expect(startWith({ kv: ["FLOWS"], transactions: false })).rejects.toThrow(`remove "transactions": false`)

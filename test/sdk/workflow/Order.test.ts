@@ -284,9 +284,11 @@ describe.runIf(isSupported)("an execution", () => {
 
   it("repeats no activity if it ends while a run is still loading its steps", async () => {
     const { act, events } = new Recorder()
-    await using world = await startWith(Order.toLayer(() => Effect.andThen(act("charge"), approval)), {}, {
-      list: 5000
-    })
+    await using world = await startWith(
+      Order.toLayer(() => Effect.andThen(act("charge"), approval)),
+      {},
+      { list: 5000 }
+    )
     const id = String(await world.call(order))
     await play(world, hour, approve(Order, "yes"))
     await world.executions.terminate({ workflow: "Order", id })

@@ -45,9 +45,11 @@ const flaky = ({ events, note }: Recorder, times: number) =>
     name: "flaky",
     success: Schema.String,
     error: Schema.String,
-    execute: Effect.flatMap(Activity.CurrentAttempt, (attempt) =>
-      Effect.flatMap(note(`try${attempt}`), () =>
-        events.length < times ? Effect.fail("down") : Effect.succeed("up")))
+    execute: Effect.flatMap(
+      Activity.CurrentAttempt,
+      (attempt) =>
+        Effect.flatMap(note(`try${attempt}`), () => events.length < times ? Effect.fail("down") : Effect.succeed("up"))
+    )
   })
 
 const scenarios: Readonly<Record<string, Scenario>> = {

@@ -92,8 +92,10 @@ const makeCluster = (
   }
   const secondJob = ({ Leader }: Releases.Release, name: string) =>
     Layer.provide(
-      Leader.layerRun("second job", () =>
-        Effect.andThen(failures.get(name)?.await ?? Effect.never, Effect.fail("broken"))),
+      Leader.layerRun(
+        "second job",
+        () => Effect.andThen(failures.get(name)?.await ?? Effect.never, Effect.fail("broken"))
+      ),
       Leader.layerNodeWith({ moveFailingWork: true, prefer })
     )
   const work = (release: Releases.Release, name: string) => {

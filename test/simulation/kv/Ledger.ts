@@ -5,8 +5,8 @@
 import type * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 import type { Outcome } from "../../../src/platform/kv/Client.ts"
 import { decode, encode, type KvCluster, namespace } from "./KvCluster.ts"
-import * as SerialOrder from "./SerialOrder.ts"
 import type { Call, Change, Reading, Result } from "./SerialOrder.ts"
+import * as SerialOrder from "./SerialOrder.ts"
 
 export interface Host {
   /** Runs an operation on any node, and calls `done` if its outcome is known. */

@@ -122,11 +122,14 @@ export const all: ReadonlyArray<Mutant> = [
   ]),
   mutant("log-trusted-in-fill", "truncated-log", 3, "converges", ["Transfer", "deferred === checksum", "true"]),
   mutant("leaves-one-copy", "large-restart", 3, "copies", ["Planner", " && awaited.length === 0", ""]),
-  mutant("forgets-running-node", "large-start", 3, "advice", ["Planner", "running.has(node)", "false"], [
-    "KvStatus",
-    `failures.join("; ") || `,
-    ""
-  ]),
+  mutant(
+    "forgets-running-node",
+    "large-start",
+    3,
+    "advice",
+    ["Planner", "running.has(node)", "false"],
+    ["KvStatus", `failures.join("; ") || `, ""]
+  ),
   mutant("verified-upfront", "late-damage", 1, "pause", ["database/Copy", "<= limits.upfrontBytes", "< Infinity"]),
   mutant("totals-unverified", "late-damage", 2, "durable", [
     "database/Table",
@@ -154,11 +157,14 @@ export const all: ReadonlyArray<Mutant> = [
     ""
   ]),
   // Some damage escapes a count.
-  mutant("overwrites-returning-copy", "damaged-source", 3, "durable", ["Voucher", "totals.rows > 0", "false"], [
-    "database/Copy",
-    "!this.#isVerified && !this.#isCounted",
-    "false"
-  ]),
+  mutant(
+    "overwrites-returning-copy",
+    "damaged-source",
+    3,
+    "durable",
+    ["Voucher", "totals.rows > 0", "false"],
+    ["database/Copy", "!this.#isVerified && !this.#isCounted", "false"]
+  ),
   mutant("merge-stops-reads", "long-merge", 2, "available", ["HolderPings", "mergeWaitMs = 2000", "mergeWaitMs = 2e6"]),
   mutant("merge-hides-own-writes", "long-merge", 2, "fresh", [
     "HolderPings",
@@ -208,11 +214,14 @@ export const all: ReadonlyArray<Mutant> = [
     "slice(1, 2).filter"
   ]),
   mutant("no-receipts", "crash", 3, "once", ["database/Draft", "receipt?.number === number", "number === 0"]),
-  mutant("lease-never-expires", "freeze", 3, "fresh", ["Contacts", "askedAt + response.leaseMs", "askedAt + 3e6"], [
-    "Holder",
-    "contacts.revoke(revocation) -",
-    "0 -"
-  ]),
+  mutant(
+    "lease-never-expires",
+    "freeze",
+    3,
+    "fresh",
+    ["Contacts", "askedAt + response.leaseMs", "askedAt + 3e6"],
+    ["Holder", "contacts.revoke(revocation) -", "0 -"]
+  ),
   mutant("lease-unchecked", "freeze", 3, "strict", ["database/Copy", "at >= lease.until", "false"]),
   mutant("lease-overstated", "freeze", 3, "strict", [
     "HolderPings",
@@ -232,11 +241,14 @@ export const all: ReadonlyArray<Mutant> = [
       "if (isNew) {",
       "if (isNew && now < 0) {"
     ]),
-    mutant("watch-misses-change", "crash", 4, "watch-current", ["Waiters", "    this.#noteChanges(changed)\n", ""], [
-      "Subscribers",
-      "[...forgotten, ...read]",
-      "[...forgotten, ...read, ...read.length > 0 ? session.changed : []]"
-    ]),
+    mutant(
+      "watch-misses-change",
+      "crash",
+      4,
+      "watch-current",
+      ["Waiters", "    this.#noteChanges(changed)\n", ""],
+      ["Subscribers", "[...forgotten, ...read]", "[...forgotten, ...read, ...read.length > 0 ? session.changed : []]"]
+    ),
     mutant("watch-before-replication", "minority", 4, "watch-undone", [
       "Primary",
       "      yield* this.#replicate(batch)\n",
@@ -246,11 +258,14 @@ export const all: ReadonlyArray<Mutant> = [
       "publish(batch)\n      return",
       "publish(batch)\n      yield* this.#replicate(batch)\n      return"
     ]),
-    mutant("watch-without-lease", "minority", 4, "watch-first", [
-      "Holder",
-      "watch.lease?.term !== term",
-      "watch.lease?.term === \"\""
-    ], ["Holder", "  if (primary.hasEnded) return yield* refuse(store)\n", ""])
+    mutant(
+      "watch-without-lease",
+      "minority",
+      4,
+      "watch-first",
+      ["Holder", "watch.lease?.term !== term", "watch.lease?.term === \"\""],
+      ["Holder", "  if (primary.hasEnded) return yield* refuse(store)\n", ""]
+    )
   ].map((each) => ({ ...each, features: { watches: true } })),
   // Commits
   ...withCommits(

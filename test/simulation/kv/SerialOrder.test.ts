@@ -1,6 +1,6 @@
 import { describe, expect, it } from "@effect/vitest"
-import * as SerialOrder from "./SerialOrder.ts"
 import type { Call, Reading } from "./SerialOrder.ts"
+import * as SerialOrder from "./SerialOrder.ts"
 
 type Span = readonly [startedAt: number, endedAt: number]
 

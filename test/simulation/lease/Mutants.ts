@@ -26,16 +26,23 @@ export const all: ReadonlyArray<Mutant> = [
     "observation.hasLease === true",
     "false"
   ]),
-  mutant("voters-never-change", "decline", 5, "resumes", [
-    "membership/lease/Candidacy",
-    "? !this.#isSilent(member) :",
-    "? true :"
-  ], ["membership/lease/Candidacy", "id !== this.#self.id && isActive(status)", "id !== this.#self.id"]),
-  mutant("no-retirement", "handover", 2, "resumes", ["membership/lease/Lease", "if (leases.isIdle) return", "return"], [
-    "membership/lease/Candidacy",
-    "known = this.#retireGone(known, census)",
-    "known = known"
-  ], ["membership/lease/Quorum", `_tag === "left" || `, ""]),
+  mutant(
+    "voters-never-change",
+    "decline",
+    5,
+    "resumes",
+    ["membership/lease/Candidacy", "? !this.#isSilent(member) :", "? true :"],
+    ["membership/lease/Candidacy", "id !== this.#self.id && isActive(status)", "id !== this.#self.id"]
+  ),
+  mutant(
+    "no-retirement",
+    "handover",
+    2,
+    "resumes",
+    ["membership/lease/Lease", "if (leases.isIdle) return", "return"],
+    ["membership/lease/Candidacy", "known = this.#retireGone(known, census)", "known = known"],
+    ["membership/lease/Quorum", `_tag === "left" || `, ""]
+  ),
   mutant("answers-before-copying", "deposed", 3, "once", [
     "replicated/Master",
     "holder.settings.isLeased ? this.onceCopied(result) : result",

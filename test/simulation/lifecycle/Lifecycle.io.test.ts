@@ -27,11 +27,14 @@ describe("the lifecycle harness", () => {
 
   it("notices a function that responds with the wrong code", async () => {
     const driver = SimDriver.make(short)
-    const failure = await Operator.run({ ...short, steps: short.steps.slice(0, 1) }, {
-      ...driver,
-      request: async (machine, request) =>
-        request.path.startsWith("/function/api@") ? { status: 200, body: "other" } : driver.request(machine, request)
-    })
+    const failure = await Operator.run(
+      { ...short, steps: short.steps.slice(0, 1) },
+      {
+        ...driver,
+        request: async (machine, request) =>
+          request.path.startsWith("/function/api@") ? { status: 200, body: "other" } : driver.request(machine, request)
+      }
+    )
     assert.strictEqual(failure?.violation.property, "callable")
   })
 

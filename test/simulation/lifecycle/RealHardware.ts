@@ -17,8 +17,7 @@ const diskBytes = 4096 * mib
 const pageBytes = 4096
 
 /** Shifts `Date.now` by the number in a file. Linux has no namespace for the wall clock. */
-const clockShim = (file: string): string =>
-  `const [fs, now] = [require("node:fs"), Date.now]
+const clockShim = (file: string): string => `const [fs, now] = [require("node:fs"), Date.now]
 let [offset, readAt] = [0, 0]
 Date.now = () => {
   if (now() - readAt > 100) [offset, readAt] = [Number(fs.readFileSync("${file}", "utf8")), now()]

@@ -15,8 +15,10 @@ export const beatMs = 5000
 const schedules = [{ cron: "*/5 * * * * *", overlap: "allow", missed: "all", missedWindowMs: 60_000 }]
 
 /** Records each run, then sleeps for the number of milliseconds in the request body. `SimJobs` does the same. */
-const codeOf = (name: string, runsFile: string): string =>
-  `const [fs, os] = ["node:fs", "node:os"].map((name) => process.getBuiltinModule(name))
+const codeOf = (
+  name: string,
+  runsFile: string
+): string => `const [fs, os] = ["node:fs", "node:os"].map((name) => process.getBuiltinModule(name))
 export default async (request, env, { callId }) => {
   const machine = Number(os.networkInterfaces().eth0[0].address.split(".")[3])
   const run = { id: callId, name: "${name}", machine }

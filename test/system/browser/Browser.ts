@@ -242,10 +242,10 @@ export class Page {
       mobile: phone
     })
     await this.send("Emulation.setEmulatedMedia", {
-      features: [{ name: "prefers-color-scheme", value: dark ? "dark" : "light" }, {
-        name: "prefers-reduced-motion",
-        value: still ? "reduce" : "no-preference"
-      }]
+      features: [
+        { name: "prefers-color-scheme", value: dark ? "dark" : "light" },
+        { name: "prefers-reduced-motion", value: still ? "reduce" : "no-preference" }
+      ]
     })
   }
 

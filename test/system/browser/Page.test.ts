@@ -23,8 +23,8 @@ const thief = `
 const loud = `export default async (request) => {
   console.log(${JSON.stringify(hit)})
   return new Response(${
-  JSON.stringify(hit)
-} + JSON.stringify([...request.headers]), { headers: { "content-type": "text/html" } })
+    JSON.stringify(hit)
+  } + JSON.stringify([...request.headers]), { headers: { "content-type": "text/html" } })
 }`
 
 /** A server that responds with the status at the end of the path. */

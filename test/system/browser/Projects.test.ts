@@ -27,8 +27,7 @@ const order = Order.toLayer(Effect.fnUntraced(function*({ id }) {
 const place = Job.make("place", { payload: Id }).toLayer((payload) => Order.execute(payload, { discard: true }))
 export default Functions.run(Layer.merge(order, place).pipe(Layer.provideMerge(Functions.layerWorkflows("FLOWS"))))`
 
-const cart = (text: string): string =>
-  `export default async (request, env, context) => {
+const cart = (text: string): string => `export default async (request, env, context) => {
     await env.CARTS.put("key", "")
     for (const id of ["short", "long"]) if (request.url.endsWith("/order")) await context.enqueue("flows", { id }, { job: "place" })
     return new Response("${text}")

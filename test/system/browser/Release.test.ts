@@ -37,13 +37,10 @@ it("shows an upgrade's nodes, traffic share and steps, and accepts operator comm
   await page.shows("n4.b")
   node.joins("n4.b", "1.3.0")
   node.change(({ steps }) => ({
-    launches: [{ ...launch, state: "ready" }, {
-      ...launch,
-      name: "n5.b",
-      replaces: "n5",
-      state: "failed",
-      detail: "<b>no</b> space"
-    }],
+    launches: [
+      { ...launch, state: "ready" },
+      { ...launch, name: "n5.b", replaces: "n5", state: "failed", detail: "<b>no</b> space" }
+    ],
     steps: [...steps, { at: MemoryUpgrades.start + 70_000, text: "n4.b is ready and gets 10% of calls" }]
   }))
   await page.shows(

@@ -17,8 +17,7 @@ const manual = Fs.readFileSync(Path.join(import.meta.dirname, "../../../docs/ref
 const names = ["alone", "grouped"]
 const cutOff = "cut off a stream"
 
-const source = (revision: number): string =>
-  `export default async (request, env, context) => {
+const source = (revision: number): string => `export default async (request, env, context) => {
   const kind = new URL(request.url).pathname.slice(1)
   const report = async (event) => (await fetch(env.REPORTS + "/" + kind + "/" + event, { method: "POST" })).text()
   const work = () => report("began").then(() => report("finished"))

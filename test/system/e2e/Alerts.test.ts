@@ -232,8 +232,7 @@ describe("a fault", { concurrent: true }, () => {
 
   it("of background tasks or response bodies is a warning", async () => {
     const { isBroken, set } = makeFault("upstream")
-    const withTask = (ending: string) =>
-      `export default { fetch(request, env, context) {
+    const withTask = (ending: string) => `export default { fetch(request, env, context) {
       context.waitUntil((async () => { if (${isBroken}) throw new Error("mail is down") })()${ending})
       return new Response("", { status: 202 }) } }`
     const withBody = (source: string) => `export default () => new Response(new ReadableStream({ ${source} }))`

@@ -48,6 +48,7 @@ describe("shoal doctor", () => {
   beforeAll(async () => {
     cluster = await LocalCluster.start(2, {
       env: { SHOAL_KEY: key },
+      headers: adminHeaders(key),
       placeOf: (name) => ({ host: "127.0.0.1", command: cramped(name) })
     })
   })
@@ -65,7 +66,7 @@ describe("shoal doctor", () => {
   }
 
   const joined = async (name: string, env: Readonly<Record<string, string>> = {}): Promise<Node> => {
-    const node = await cluster.add(name, { env, headers: adminHeaders(key) })
+    const node = await cluster.add(name, { env })
     await cluster.settled(cluster.alive.length)
     return node
   }

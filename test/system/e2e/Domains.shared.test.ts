@@ -76,9 +76,11 @@ it("serves a static site from every node, including during a rollout", async () 
   expect([...new Set(responses.map(({ headers }) => headers.etag))]).toEqual([expect.any(String)])
   expect(await cluster.node("n2").json("/system/functions/site")).toMatchObject({ warm: [], domains: ["site.test"] })
 
-  await deploySite(cluster.node("n2"), { "index.html": "new page", "new.js": "new script" }, {
-    rollout: { shares: [50], byHand: true }
-  })
+  await deploySite(
+    cluster.node("n2"),
+    { "index.html": "new page", "new.js": "new script" },
+    { rollout: { shares: [50], byHand: true } }
+  )
   await serves("site.test", "/new.js", "new script")
   const twice = async (path: string) =>
     new Set([...await getAll("site.test", path), ...await getAll("site.test", path)].map(({ body }) => body))

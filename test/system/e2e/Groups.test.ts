@@ -16,8 +16,7 @@ const deploy = async (name: string, code: string): Promise<void> => {
 }
 
 /** Responds with its process ID, after blocking for as long as its request says. */
-const blocker = (version: number) =>
-  `export default async (request) => {
+const blocker = (version: number) => `export default async (request) => {
   for (const end = Date.now() + Number(await request.text()); Date.now() < end;);
   return Response.json({ pid: process.pid, version: ${version} })
 }`

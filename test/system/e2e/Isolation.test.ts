@@ -103,7 +103,7 @@ const runAttempts = async ({ at, cli, cluster, deploy, node }: Site): Promise<vo
     "the secret is set",
     async () =>
       (await node.call("/system/secrets/PASSWORD", { method: "PUT", headers, body: `{"value":"hunter2"}` })).status ===
-        200
+      200
   )
   try {
     await deploy({ victim }, { TEMPORARY: temporary, SOCKET: at("private/victim.sock") })

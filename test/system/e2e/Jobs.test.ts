@@ -114,9 +114,10 @@ it("keeps dead letters until they are retried, and hides their credentials", asy
   const shown = await run(0, "jobs", "show", id)
   expect(shown).toMatch(/status 400.*authorization: \[hidden\].*payload/s)
   expect(shown).not.toContain("hunter2")
-  expect(JSON.parse(await run(0, "jobs", "list", "work", "--state", "dead", "--json"))).toMatchObject([{ id }, {
-    id: crashed
-  }])
+  expect(JSON.parse(await run(0, "jobs", "list", "work", "--state", "dead", "--json"))).toMatchObject([
+    { id },
+    { id: crashed }
+  ])
   expect((await node.call("/metrics")).body).toMatch(/^shoal_jobs\{function="work",state="dead"\} 2$/m)
   status = 200
   await run(0, "jobs", "cancel", crashed) // Retrying it would crash the instance that runs the other job.

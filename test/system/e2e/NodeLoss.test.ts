@@ -9,8 +9,7 @@ const clients = 12
 const further = 60
 
 /** Records every POST execution. */
-const sourceOf = (ledger: string) =>
-  `import { appendFileSync } from "node:fs"
+const sourceOf = (ledger: string) => `import { appendFileSync } from "node:fs"
 export default async (request) => {
   const { pathname } = new URL(request.url)
   if (request.method === "POST") appendFileSync(${JSON.stringify(ledger)}, pathname + "\\n")

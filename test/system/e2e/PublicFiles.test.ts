@@ -58,10 +58,10 @@ const projects: Record<Platforms.Id | "vercel-builds" | "vercel-site" | `cloudfl
     "robots.txt": "public",
     "app.js": listener,
     "vercel.json": json({
-      builds: [{ src: "app.js", use: "@vercel/node" }, {
-        src: pick(["robots.txt", "*.txt", "**/*.{txt,css}"]),
-        use: "@vercel/static"
-      }],
+      builds: [
+        { src: "app.js", use: "@vercel/node" },
+        { src: pick(["robots.txt", "*.txt", "**/*.{txt,css}"]), use: "@vercel/static" }
+      ],
       rewrites: [{ source: "/(.*)", destination: "/app.js" }]
     })
   },

@@ -39,10 +39,10 @@ afterAll(() => cluster.stop())
 describe("schedules", () => {
   it("reject an invalid expression or time zone in the API", async () => {
     for (
-      const [schedule, message] of [[{ cron: "0 3 * *" }, "five fields"], [
-        { cron: "@daily", timezone: "Berlin" },
-        "IANA"
-      ]] as const
+      const [schedule, message] of [
+        [{ cron: "0 3 * *" }, "five fields"],
+        [{ cron: "@daily", timezone: "Berlin" }, "IANA"]
+      ] as const
     ) {
       const body = JSON.stringify({
         service: "bad",

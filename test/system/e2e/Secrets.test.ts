@@ -53,8 +53,10 @@ const admin = async (method: string, path: string, body?: object, status = 200):
 const serves = (target: string, value: string, nodes: ReadonlyArray<Node> = cluster.alive) =>
   Promise.all(
     nodes.map((node) =>
-      waitUntil(`${node.name} serves ${target}`, async () =>
-        (await node.call(`/function/${target}`)).body === hash("sha256", value))
+      waitUntil(
+        `${node.name} serves ${target}`,
+        async () => (await node.call(`/function/${target}`)).body === hash("sha256", value)
+      )
     )
   )
 

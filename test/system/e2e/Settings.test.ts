@@ -45,10 +45,10 @@ describe("settings", () => {
       /DB +shoal env +\(secret DB\)\nLEVEL +shoal env +debug\nOWN +deploy +1\n/
     )
     const { stderr } = await run("deploy", folder("api"), "--env", "LEVEL=info", "--env", "OWN=2")
-    assert.deepStrictEqual([await get("api"), stderr.match(/warning.{30}/g)], [
-      "debug,postgres,2",
-      ["warning: this deploy did not change L"]
-    ])
+    assert.deepStrictEqual(
+      [await get("api"), stderr.match(/warning.{30}/g)],
+      ["debug,postgres,2", ["warning: this deploy did not change L"]]
+    )
     await run("update", "api", "--env", "LEVEL=warn")
     await run("env", "unset", "api", "DB")
     await run("deploy", folder("api"), "--replace")
@@ -144,11 +144,10 @@ describe("settings", () => {
     assert.include((await deploy("mall")).stdout, "1 unchanged")
 
     const { options, origins } = await cluster.node("n1").json<Described>("/system/functions/cart--staging--mall")
-    assert.deepStrictEqual([options?.environment, options?.kv, origins?.flags], [
-      "staging",
-      { MORE: "more--staging--mall", STOCK: "stock--staging--mall" },
-      ["env.LEVEL", "kv.MORE"]
-    ])
+    assert.deepStrictEqual(
+      [options?.environment, options?.kv, origins?.flags],
+      ["staging", { MORE: "more--staging--mall", STOCK: "stock--staging--mall" }, ["env.LEVEL", "kv.MORE"]]
+    )
   })
 
   it("saves flags so that a plain deploy produces the same version", async () => {

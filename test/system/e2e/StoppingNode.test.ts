@@ -6,8 +6,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import { LocalCluster, request, shoal, waitUntil } from "./LocalCluster.ts"
 
 /** Waits until the HTTP listener refuses connections. */
-const prelude = (name: string, http: string) =>
-  `import { exec } from "node:child_process"
+const prelude = (name: string, http: string) => `import { exec } from "node:child_process"
 const { SHOAL_SERVER } = process.env
 const enqueue = (body) => fetch(SHOAL_SERVER + "/async-function/sink", { method: "POST", body })
 process.on("SIGTERM", () => enqueue("${name} exit").then(() => process.exit()))

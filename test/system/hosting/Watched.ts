@@ -9,8 +9,7 @@ import { setTimeout as sleep } from "node:timers/promises"
 import type { Checkup } from "../../../src/platform/api/Schemas.ts"
 import * as Operator from "./Operator.ts"
 
-const server = (setup: string, answer: string) =>
-  `const fs = require("fs"); ${setup}
+const server = (setup: string, answer: string) => `const fs = require("fs"); ${setup}
   require("http").createServer((request, response) => { ${answer} }).listen(process.env.PORT)`
 
 /** `shop` fails while a file exists, `geo` reads its grant as it starts, and `notes` has a volume. */

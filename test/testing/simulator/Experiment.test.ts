@@ -83,14 +83,10 @@ describe("Statistics", () => {
     const samples = Array.from({ length: 1000 }, (_, i) => [i + 1])
     const found = Statistics.summary(samples)
     assert.isDefined(found)
-    assert.deepStrictEqual([found.n, found.runs, found.p50.value, found.p90.value, found.p99.value, found.max], [
-      1000,
-      1000,
-      500,
-      900,
-      990,
-      1000
-    ])
+    assert.deepStrictEqual(
+      [found.n, found.runs, found.p50.value, found.p90.value, found.p99.value, found.max],
+      [1000, 1000, 500, 900, 990, 1000]
+    )
     assert.isTrue(found.p50.low < 500 && found.p50.low > 440 && found.p50.high > 500 && found.p50.high < 560)
     assert.deepStrictEqual(Statistics.summary(samples), found, "the same every time")
     assert.isUndefined(Statistics.summary([[], []]))

@@ -64,9 +64,8 @@ export const conclude = ({ declared, results, unstarted }: Outcome): { text: str
   const suites = [...Map.groupBy(results, ({ job }) => job.tasks[0].suite)].sort(([a], [b]) => a.localeCompare(b))
   for (const [suite, own] of suites) {
     const sum = own.map(({ counts }) => counts).reduce(Summary.add)
-    const isWhole = own.flatMap(({ job }) =>
-      job.tasks
-    ).length === declared.filter((task) => task.suite === suite).length
+    const isWhole =
+      own.flatMap(({ job }) => job.tasks).length === declared.filter((task) => task.suite === suite).length
     const counts = isWhole && sum.passed + sum.failed === 0 ? Summary.add(sum, Summary.failure) : sum
     const { cpu, wall } = Costs.sum(own.map(({ cost }) => cost))
     lines.push(`${seconds(wall)} ${seconds(cpu)}  ${suite.padEnd(18)} ${Summary.render(counts)}`)

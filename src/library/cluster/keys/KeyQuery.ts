@@ -36,8 +36,10 @@ export const serve = (
 ): Effect.Effect<void, never, Scope.Scope> =>
   channel.serve(name, ({ payload }) =>
     Schema.is(Command)(payload)
-      ? Effect.catch(Effect.uninterruptible(perform(ring, payload)), ({ message }) =>
-        QueryChannel.fail("failed", message))
+      ? Effect.catch(
+        Effect.uninterruptible(perform(ring, payload)),
+        ({ message }) => QueryChannel.fail("failed", message)
+      )
       : QueryChannel.fail("invalid", "unknown key command"))
 
 export const remote = (members: QueryChannel.Members): Remote<{ readonly id: MemberId }> => ({ id }, command) =>

@@ -100,10 +100,13 @@ export const make = Effect.fnUntraced(function*(
     Effect.forEach(
       Arr.chunksOf(all, size),
       (entries) =>
-        Effect.catch(send(to, kind, { settings, entries }), ({ _tag }) =>
-          _tag === "MessageTooLarge" && entries.length > 1
-            ? sendBatches(to, kind, entries, Math.ceil(entries.length / 2))
-            : Effect.void),
+        Effect.catch(
+          send(to, kind, { settings, entries }),
+          ({ _tag }) =>
+            _tag === "MessageTooLarge" && entries.length > 1
+              ? sendBatches(to, kind, entries, Math.ceil(entries.length / 2))
+              : Effect.void
+        ),
       concurrently
     )
   const senders = voters.map((voter) => limited((requests) => sendBatches(voter, Asks, requests)))

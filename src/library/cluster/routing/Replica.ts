@@ -9,8 +9,8 @@ import * as Reign from "../election/Reign.ts"
 import type * as Topology from "../election/Topology.ts"
 import type { Answer, Delta, Output } from "../state/ClusterMessage.ts"
 import type { Role } from "../state/ClusterView.ts"
-import * as RoutingTable from "./RoutingTable.ts"
 import type { Collected, Entry } from "./RoutingTable.ts"
+import * as RoutingTable from "./RoutingTable.ts"
 
 /** The minimum time between batches, in milliseconds. Withdrawals are published immediately. */
 export const batchInterval = 100

@@ -195,19 +195,21 @@ const follow = (
   Effect.suspend(() => {
     const peer = directory.peerOf(target)
     if (peer === undefined) return Effect.void
-    return Effect.scoped(Effect.flatMap(calls.clientOf(peer), (client) =>
-      Stream.runForEach(client.ClusterSubscribe({ reign }), (item) =>
-        receive(directory, target, item)))).pipe(
-        Effect.catchTags({
-          NotMaster: ({ reign: known }) =>
-            reportReign(directory, known, target),
-          PeerUnavailable: () => Effect.void,
-          Malformed: () => Effect.void,
-          Busy: () => Effect.void,
-          RpcClientError: () => Effect.void
-        }),
-        Effect.catchCause((cause) => closedBy(cause, "subscription to the master failed"))
+    return Effect.scoped(
+      Effect.flatMap(
+        calls.clientOf(peer),
+        (client) => Stream.runForEach(client.ClusterSubscribe({ reign }), (item) => receive(directory, target, item))
       )
+    ).pipe(
+      Effect.catchTags({
+        NotMaster: ({ reign: known }) => reportReign(directory, known, target),
+        PeerUnavailable: () => Effect.void,
+        Malformed: () => Effect.void,
+        Busy: () => Effect.void,
+        RpcClientError: () => Effect.void
+      }),
+      Effect.catchCause((cause) => closedBy(cause, "subscription to the master failed"))
+    )
   }).pipe(Effect.andThen(directory.post({ _tag: "FollowEnded", target })))
 
 const receive = (directory: PeerCalls.Directory, target: Run, item: Feed): Effect.Effect<void, Malformed> => {

@@ -95,13 +95,16 @@ export const make = Effect.fnUntraced(function*(membership: Membership["Service"
     ).pipe(Effect.map((closed) => closed.flat()))
 
   const probeOnce = (member: MemberView, size: number) =>
-    Effect.all({
-      control: probeControl(member),
-      closed: findClosedPorts(member),
-      short: probeDatagram(member, 1),
-      long: probeDatagram(member, size),
-      isLost: isEchoLost(member)
-    }, { concurrency: "unbounded" })
+    Effect.all(
+      {
+        control: probeControl(member),
+        closed: findClosedPorts(member),
+        short: probeDatagram(member, 1),
+        long: probeDatagram(member, size),
+        isLost: isEchoLost(member)
+      },
+      { concurrency: "unbounded" }
+    )
 
   /** A busy node misses deadlines too. A lost full-size probe is therefore evidence of a wrong MTU only if it is lost
    * again, while small ones are answered promptly. */

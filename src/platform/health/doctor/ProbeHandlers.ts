@@ -31,10 +31,10 @@ const outcomes = Effect.gen(function*() {
       ),
     { concurrency: 16 }
   )
-  const machine = [{ subject: "disk", error: writeError ?? null }, {
-    subject: "isolation",
-    error: sandboxError ?? null
-  }]
+  const machine = [
+    { subject: "disk", error: writeError ?? null },
+    { subject: "isolation", error: sandboxError ?? null }
+  ]
   return [...machine, ...volumes.flat(), ...outcomes]
 })
 

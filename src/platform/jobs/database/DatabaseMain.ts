@@ -1,8 +1,7 @@
 /** The job database thread. Each batch of `Ledger` operations shares one transaction and at most one fsync. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import process from "node:process"
-import type { DatabaseSync } from "node:sqlite"
+import { DatabaseSync } from "node:sqlite"
 import { parentPort, workerData } from "node:worker_threads"
 import { Channel, type Handlers } from "../../../os/Channel.ts"
 import * as SqliteError from "../../../os/SqliteError.ts"
@@ -10,10 +9,6 @@ import * as Ledger from "../store/Ledger.ts"
 import type { DatabaseApi, Rebuild, Reply, Settings } from "./JobDatabase.ts"
 import * as Salvage from "./Salvage.ts"
 import * as SqliteTable from "./SqliteTable.ts"
-
-// Node 22 warns that SQLite is experimental.
-process.removeAllListeners("warning")
-const Sqlite = process.getBuiltinModule("node:sqlite")
 
 const { file, self } = workerData as Settings
 const dir = Path.dirname(file)
@@ -25,7 +20,7 @@ let opened: { readonly table: SqliteTable.SqliteTable; readonly ledger: Ledger.L
 let rebuilds = 0
 
 const open = () => {
-  database = new Sqlite.DatabaseSync(file)
+  database = new DatabaseSync(file)
   const table = SqliteTable.make(database, dir)
   return { table, ledger: new Ledger.Ledger(table, { ...Ledger.defaultLimits, self }) }
 }
@@ -42,8 +37,8 @@ const rebuild = (): Rebuild => {
   const movedTo = `${file}.corrupt-${Math.round(Fs.statSync(file).mtimeMs)}`
   const discard = () => ["-wal", ""].forEach((suffix) => Fs.rmSync(fresh + suffix, { force: true }))
   discard()
-  const from = new Sqlite.DatabaseSync(file)
-  const to = new Sqlite.DatabaseSync(fresh)
+  const from = new DatabaseSync(file)
+  const to = new DatabaseSync(fresh)
   let kept: number
   try {
     kept = Salvage.copy(from, SqliteTable.make(to, dir))

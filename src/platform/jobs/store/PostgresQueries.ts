@@ -88,8 +88,10 @@ const makeChanges = (sql: SqlClient, columns: string, state: string) => {
   return {
     /** Does nothing if the job has been cancelled, claimed again or replaced. A replacement counts its attempts from the
      * start, so only its element tells it apart. If that is equal too, the attempt has done the new job's work. */
-    settle: ({ attempts, element, id }: Claim, outcome: Outcome) =>
-      sql`UPDATE ${jobs} SET ${assignments(outcome)}, ${unlock}
+    settle: (
+      { attempts, element, id }: Claim,
+      outcome: Outcome
+    ) => sql`UPDATE ${jobs} SET ${assignments(outcome)}, ${unlock}
         WHERE id = ${id} AND attempts = ${attempts} AND acquired_by IS NOT NULL
           AND element = ${JSON.stringify(element)}`,
     retry: (id: string) => {
@@ -107,8 +109,7 @@ const makeChanges = (sql: SqlClient, columns: string, state: string) => {
           WHERE id = ${id} AND state IN ('pending', 'failed') RETURNING ${sql.literal(columns)}`,
         (rows) => rows.map(toJob)
       ),
-    expireCancelled: (age: Duration.Duration) =>
-      sql`DELETE FROM ${jobs}
+    expireCancelled: (age: Duration.Duration) => sql`DELETE FROM ${jobs}
         WHERE state = 'cancelled' AND updated_at <= NOW() - ${Duration.toSeconds(age)}::float8 * INTERVAL '1 second'`
   }
 }

@@ -50,10 +50,13 @@ const rejoin = (options: Options) =>
   Effect.gen(function*() {
     const absent = yield* otherHolders(options)
     while (absent.size > 0) {
-      yield* Effect.forEach([...absent], (id) =>
-        Effect.map(options.replicator.greet(id), (ok) => ok && absent.delete(id)), {
-        concurrency: 16
-      })
+      yield* Effect.forEach(
+        [...absent],
+        (id) => Effect.map(options.replicator.greet(id), (ok) => ok && absent.delete(id)),
+        {
+          concurrency: 16
+        }
+      )
       if (absent.size > 0) {
         yield* Effect.sleep("100 millis")
       }

@@ -16,8 +16,10 @@ export const modulus = 2 ** 48
 const separator = 0xff
 const pageRows = 1000
 
-const select = (key: string, columns: string): string =>
-  `SELECT count(*) AS counted, max(key) AS last, count(blob) AS blobs, sum(checksum) AS checksum,
+const select = (
+  key: string,
+  columns: string
+): string => `SELECT count(*) AS counted, max(key) AS last, count(blob) AS blobs, sum(checksum) AS checksum,
     CAST(group_concat(entry, x'ff') AS BLOB) AS entries
   FROM (SELECT ${key} AS key, rowid || path AS entry, ${columns} FROM rows WHERE key > ? ORDER BY key LIMIT ${pageRows})`
 

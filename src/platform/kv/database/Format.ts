@@ -8,8 +8,7 @@ export const columns = `${header}, value`
 
 /** Names the values of `header` or `columns`. */
 export const toRow = (found: unknown): object => {
-  const values: ReadonlyArray<unknown> = Array.isArray(found) ? found : Object.values(Object(found))
-  const [path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value] = values
+  const [path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value] = found as Array<unknown>
   return value === undefined
     ? { path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata }
     : { path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value }
@@ -46,10 +45,12 @@ const indexes = {
 
 /** An expression that is true if each index leads to the current row of `rows`. */
 export const isIndexed = (hasLiveIndex: boolean): string =>
-  Object.entries(indexes).filter(([name]) => hasLiveIndex || name !== "live").map(([name, [column, condition]]) =>
-    `CASE WHEN ${condition} THEN EXISTS (SELECT 1 FROM rows AS entry INDEXED BY ${name}
-      WHERE ${condition} AND entry.${column} = rows.${column} AND entry.rowid = rows.rowid) ELSE true END`
-  ).join(" AND ")
+  Object.entries(indexes).filter(([name]) => hasLiveIndex || name !== "live").map((
+    [name, [column, condition]]
+  ) => `CASE WHEN ${condition} THEN EXISTS (SELECT 1 FROM rows AS entry INDEXED BY ${name}
+      WHERE ${condition} AND entry.${column} = rows.${column} AND entry.rowid = rows.rowid) ELSE true END`).join(
+    " AND "
+  )
 
 /** Whether a file has the format number, the tables and the indexes that it was created with. */
 export const hasSchema = (database: DatabaseSync): boolean => {

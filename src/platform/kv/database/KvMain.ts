@@ -9,9 +9,6 @@ import * as CommandRunner from "./CommandRunner.ts"
 import type { ThreadApi } from "./KvThread.ts"
 import * as SqliteFile from "./SqliteFile.ts"
 
-// Node 22 warns that SQLite is experimental.
-process.removeAllListeners("warning")
-
 const file = SqliteFile.make(workerData as string)
 const run = CommandRunner.make(file, SqliteFile.make)
 const channel = new Channel<unknown, ThreadApi>((message) => parentPort?.postMessage(message))

@@ -1,5 +1,5 @@
 /** Copies the intact rows of a damaged file into an empty table. The result must never count as complete. */
-import type { DatabaseSync, StatementSync } from "node:sqlite"
+import type { DatabaseSync } from "node:sqlite"
 import type { Row } from "../KvSchemas.ts"
 import * as Rows from "./Rows.ts"
 import type { Table } from "./Table.ts"
@@ -15,13 +15,10 @@ const maxSkip = 2 ** 40
 
 /** Reads a table without its indexes. After a damaged page, it skips ahead in growing steps. */
 function* scan<A>(database: DatabaseSync, table: string): Generator<A> {
-  // On Node.js 23, an iterator does not keep its statement from being collected.
-  const statements: Array<StatementSync> = []
   let after = 0
   for (let skip = 1; skip < maxSkip; skip *= 1.1) {
     try {
       const statement = database.prepare(`SELECT rowid, * FROM ${table} WHERE rowid > ? ORDER BY rowid`)
-      statements.push(statement)
       for (const row of statement.iterate(after)) {
         if (Number(row["rowid"]) > after) skip = 1
         after = Math.max(after, Number(row["rowid"]))

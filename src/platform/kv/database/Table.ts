@@ -1,6 +1,4 @@
-/** The SQLite tables of a copy. Every read verifies its checksum, and the totals reveal rows that have vanished.
- *
- * Parameters are anonymous or named, because Node.js 22.19 and 24.0 cannot bind numbered ones by position. */
+/** The SQLite tables of a copy. Every read verifies its checksum, and the totals reveal rows that have vanished. */
 import type { DatabaseSync, SQLInputValue, StatementSync } from "node:sqlite"
 import { deserialize, serialize } from "node:v8"
 import { crc32 } from "node:zlib"
@@ -135,8 +133,8 @@ export class Table {
     const known = this.#statements.get(sql)
     if (known !== undefined) return known
     const statement = this.#database.prepare(sql)
-    // The objects that Node.js builds are slow to create and to read. Node.js 23 has no alternative.
-    if (returnsArrays) statement.setReturnArrays?.(true)
+    // The objects that Node.js builds are slow to create and to read.
+    if (returnsArrays) statement.setReturnArrays(true)
     this.#statements.set(sql, statement)
     return statement
   }
@@ -179,7 +177,8 @@ export class Table {
     } catch (cause) {
       this.totals = before
       this.#scrubbed = scrubbed
-      this.#rollBack()
+      // Some errors end the transaction themselves.
+      if (this.#database.isTransaction) this.#database.exec("ROLLBACK")
       throw cause
     }
   }
@@ -208,19 +207,12 @@ export class Table {
     this.#scrubbed = { ...scrubbed, totals: adjust(scrubbed.totals, row, sign) }
   }
 
-  /** Some errors end the transaction themselves, and Node.js 23 has no `isTransaction` to tell. */
-  #rollBack(): void {
-    try {
-      this.#database.exec("ROLLBACK")
-    } catch (cause) {
-      if (!SqliteError.is(cause, "error")) throw cause
-    }
-  }
-
   record<A>(name: string): A | undefined {
     const [found] = this.#all<{ checksum: number; json: string }>("SELECT * FROM records WHERE name = ?", name)
     if (found === undefined) return undefined
-    if (crc32(`${name} ${found.json}`) !== found.checksum) throw new Rows.Damage("a record does not match its checksum")
+    if (crc32(`${name} ${found.json}`) !== found.checksum) {
+      throw new Rows.Damage("a record does not match its checksum")
+    }
     return JSON.parse(found.json) as A
   }
 

@@ -6,12 +6,12 @@ import type { Row, Usage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
 import type { DatabaseError, Query } from "./Connections.ts"
 
-export const sumOf = (from: string): string =>
-  `SELECT split_part(namespace, ' ', 1) AS namespace, sum(keys)::float8 AS keys, sum(bytes)::float8 AS bytes
+export const sumOf = (
+  from: string
+): string => `SELECT split_part(namespace, ' ', 1) AS namespace, sum(keys)::float8 AS keys, sum(bytes)::float8 AS bytes
   ${from} GROUP BY 1`
 
-export const add = (select: string): string =>
-  `INSERT INTO shoal_kv_usage AS had ${select}
+export const add = (select: string): string => `INSERT INTO shoal_kv_usage AS had ${select}
   ON CONFLICT (namespace) DO UPDATE SET keys = had.keys + excluded.keys, bytes = had.bytes + excluded.bytes`
 
 export const fold = `WITH folded AS (DELETE FROM shoal_kv_usage WHERE namespace LIKE '% %' RETURNING *)

@@ -118,19 +118,22 @@ export const make = (self: Pick<Line.Line, "node" | "run">, archive?: Archive): 
 
   const history = (filter: Line.Filter, size: number): Stream.Stream<Batch> =>
     Stream.unwrap(
-      Effect.map(recall({ journal: journalOf(filter), copies, archive }, filter, size), ({ first, lines }) =>
-        Stream.concat(
-          Stream.succeed<Batch>(first),
-          Stream.paginate(lines, (rest: ReadonlyArray<Line.Line>) =>
-            Effect.sync(() => {
-              const lines = Line.oldest(rest, batch)
-              const left = rest.slice(lines.length)
-              return [
-                lines.length === 0 ? [] : [{ lines, next: first.next, lost: 0 }],
-                left.length === 0 ? Option.none() : Option.some(left)
-              ]
-            }))
-        ))
+      Effect.map(
+        recall({ journal: journalOf(filter), copies, archive }, filter, size),
+        ({ first, lines }) =>
+          Stream.concat(
+            Stream.succeed<Batch>(first),
+            Stream.paginate(lines, (rest: ReadonlyArray<Line.Line>) =>
+              Effect.sync(() => {
+                const lines = Line.oldest(rest, batch)
+                const left = rest.slice(lines.length)
+                return [
+                  lines.length === 0 ? [] : [{ lines, next: first.next, lost: 0 }],
+                  left.length === 0 ? Option.none() : Option.some(left)
+                ]
+              }))
+          )
+      )
     )
 
   /** Waits for the next matching lines. */

@@ -89,8 +89,11 @@ const exporterDependencies = (settings: Settings, signal: Signal, protocol: Prot
     Layer.effect(
       HttpClient.HttpClient,
       Effect.map(HttpClient.HttpClient, (client) => bounded(client, timeoutMs(settings, signal), makeReporter(log)))
-    ).pipe(Layer.provide(CollectorClient.layer(settings, signal, (cause) =>
-      log("ignoring an OpenTelemetry setting", { cause })))),
+    ).pipe(
+      Layer.provide(
+        CollectorClient.layer(settings, signal, (cause) => log("ignoring an OpenTelemetry setting", { cause }))
+      )
+    ),
     Serialization.layer(protocol, reportRejections(settings, signal, log)),
     ConfigProvider.layer(ConfigProvider.fromEnv({ env: Struct.omit(settings.variables, withheld) })),
     // Effect's warning about a failed export has the whole URL, which may contain a secret. `bounded` reports it.

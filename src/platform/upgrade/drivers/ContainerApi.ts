@@ -72,10 +72,10 @@ export const make = (server: Server): Client => {
       hostname: server.options.host ?? "localhost"
     }
     const { body: bytes, status } = yield* Effect.mapError(
-      HttpRequest.send({ ...server.options, ...target, path, method, headers, body, agent: false }, {
-        maxBytes,
-        within
-      }),
+      HttpRequest.send(
+        { ...server.options, ...target, path, method, headers, body, agent: false },
+        { maxBytes, within }
+      ),
       ({ cause, reason }) =>
         reason === "failed" ? failed(cause) : unreachable(
           reason === "too-large"

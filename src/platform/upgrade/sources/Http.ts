@@ -68,9 +68,6 @@ const remedyOf = (code: string | undefined): string => {
   return `the connection failed${code === undefined ? "" : ` (${code})`}: check the address and your firewall`
 }
 
-/** Older versions of Node ignore `proxyEnv`. */
-const supportsProxies = (): boolean => process.allowedNodeEnvironmentFlags.has("--use-env-proxy")
-
 const isUsableProxy = (proxy: string | undefined): boolean => /^https?:$/.test(URL.parse(proxy ?? "")?.protocol ?? "")
 
 const proxyHint = ({ network, url }: Request): string => {
@@ -78,9 +75,7 @@ const proxyHint = ({ network, url }: Request): string => {
   const proxy = network.proxyEnv[variable]
   if (proxy === undefined) return `if this network requires a proxy, set ${variable}`
   if (!isUsableProxy(proxy)) return `the proxy in ${variable} or .npmrc was ignored because it is not an HTTP(S) URL`
-  return supportsProxies()
-    ? `requests use the proxy ${redactUrl(proxy)} unless NO_PROXY lists the host`
-    : "using a proxy requires Node 22.21 or a later 22.x release, or Node 24.5 or later"
+  return `requests use the proxy ${redactUrl(proxy)} unless NO_PROXY lists the host`
 }
 
 const explain = (request: Request) => (error: HttpClientError.HttpClientError | SourceError): SourceError =>

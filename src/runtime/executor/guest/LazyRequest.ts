@@ -112,11 +112,12 @@ class LazyRequest {
   }
 }
 
-const makeBodyReader = (
-  name: "arrayBuffer" | "bytes" | "json" | "text",
-  read: (bytes: Uint8Array<ArrayBuffer>) => unknown
-): LazyPrototype.Member<LazyRequest> =>
-(light) => LazyRequest.whole(light)?.then(read) ?? LazyRequest.real(light)[name]()
+const makeBodyReader =
+  (
+    name: "arrayBuffer" | "bytes" | "json" | "text",
+    read: (bytes: Uint8Array<ArrayBuffer>) => unknown
+  ): LazyPrototype.Member<LazyRequest> =>
+  (light) => LazyRequest.whole(light)?.then(read) ?? LazyRequest.real(light)[name]()
 
 export const install = (): void => {
   isInstalled = true

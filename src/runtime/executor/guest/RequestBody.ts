@@ -87,14 +87,18 @@ export class RequestBody {
   }
 
   readable(): ReadableStream<Uint8Array> {
-    return new ReadableStream<Uint8Array>({
-      start: (controller) => {
-        this.#controller = controller
-        if (this.#failed !== undefined) controller.error(this.#failed)
+    return new ReadableStream<Uint8Array>(
+      {
+        start: (controller) => {
+          this.#controller = controller
+          if (this.#failed !== undefined) controller.error(this.#failed)
+        },
+        pull: (controller) =>
+          this.read((chunk) => chunk === undefined ? controller.close() : controller.enqueue(chunk)),
+        cancel: () => this.drop()
       },
-      pull: (controller) => this.read((chunk) => chunk === undefined ? controller.close() : controller.enqueue(chunk)),
-      cancel: () => this.drop()
-    }, { highWaterMark: 0 })
+      { highWaterMark: 0 }
+    )
   }
 
   /** Discards the rest of the body. */

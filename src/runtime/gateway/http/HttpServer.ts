@@ -104,7 +104,7 @@ export const createServer = ({ accept, acceptCall, bootId, metrics, read, state,
     if (!refuse(exchange, request)) route(exchange, accept)
   }
   const server: Server = NodeHttp.createServer<typeof Http.IncomingMessage, typeof Exchange.Response>({
-    IncomingMessage: WebSocketUpgrade.Request,
+    shouldUpgradeCallback: WebSocketUpgrade.isHandshake,
     ServerResponse: Exchange.Response,
     ...socketOptions,
     // Node's keep-alive timeout would create two timers per request, so `ConnectionLimit` closes idle connections

@@ -38,12 +38,10 @@ export class Upload implements UploadPolicy.Upload {
   constructor(options: Options, owner: Owner) {
     const { exchange, manifest: { limits } } = this.options = options
     const { request, response } = exchange
-    const body = this.body = new Body({
-      took: () => {},
-      pause: () => {},
-      resume: () => pipe.resume(),
-      close: () => owner.onClose(this)
-    }, { limit: Infinity, announced: exchange.bodyLength })
+    const body = this.body = new Body(
+      { took: () => {}, pause: () => {}, resume: () => pipe.resume(), close: () => owner.onClose(this) },
+      { limit: Infinity, announced: exchange.bodyLength }
+    )
     body.pace = this.pace
     const pipe: SpoolPipe = this.pipe = new SpoolPipe(owner.spool, {
       write: (chunk, release) => body.push(chunk, release) && !body.isPaused,

@@ -1,30 +1,11 @@
 /** Presents WebSocket handshakes as ordinary requests, so that they share routing and error responses with calls.
  * Other upgrades, such as `h2c`, are ignored and served over HTTP/1.1 (RFC 9110 7.8). */
 import type * as Http from "node:http"
-import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import * as Exchange from "./Exchange.ts"
 
-const isHandshake = ({ headers, httpVersionMinor, method }: Http.IncomingMessage): boolean =>
+export const isHandshake = ({ headers, httpVersionMinor, method }: Http.IncomingMessage): boolean =>
   method === "GET" && httpVersionMinor > 0 && headers.upgrade?.toLowerCase() === "websocket"
   && headers["transfer-encoding"] === undefined && (headers["content-length"] ?? "0") === "0"
-
-/** Node.js reads `upgrade` to decide whether to hand over the socket. The `shouldUpgradeCallback` server option does
- * the same, but requires Node.js 22.21. */
-export class Request extends NodeHttp.IncomingMessage {
-  declare private wantsUpgrade: boolean
-
-  get upgrade(): boolean {
-    return this.wantsUpgrade && (this.method === "CONNECT" || this.isHandshake())
-  }
-
-  set upgrade(value: boolean) {
-    this.wantsUpgrade = value
-  }
-
-  protected isHandshake(): boolean {
-    return isHandshake(this)
-  }
-}
 
 const ignore = (): void => {}
 

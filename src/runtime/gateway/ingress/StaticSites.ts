@@ -173,13 +173,16 @@ export class StaticSites {
     const { settings } = live
     const sent = exchange.url.split("?", 1)[0] ?? ""
     const query = exchange.url.slice(sent.length)
-    const found = SiteIndex.resolve({ files: site.files, settings }, {
-      path,
-      url,
-      hasSlash: sent.endsWith("/"),
-      acceptsHtml: headers.accept?.includes("text/html") === true,
-      spa: manifest.options?.static?.spa === true
-    })
+    const found = SiteIndex.resolve(
+      { files: site.files, settings },
+      {
+        path,
+        url,
+        hasSlash: sent.endsWith("/"),
+        acceptsHtml: headers.accept?.includes("text/html") === true,
+        spa: manifest.options?.static?.spa === true
+      }
+    )
     const adjust = (fields: ReadonlyArray<string>, isFile = false) =>
       settings === undefined ? fields : SiteHeaders.apply(settings.headers, { path: path ?? "/", isFile }, fields)
     const text = (status: number, body: string, ...fields: ReadonlyArray<string>): Outcome => {

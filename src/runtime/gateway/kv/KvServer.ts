@@ -16,7 +16,6 @@ import * as SystemError from "../../../os/SystemError.ts"
 import type * as Operations from "../../../sdk/kv/Operations.ts"
 import * as Wire from "../../../sdk/kv/Wire.ts"
 import { listen } from "../http/Listeners.ts"
-import * as WebSocketUpgrade from "../http/WebSocketUpgrade.ts"
 import type { Log } from "../Log.ts"
 import type { Pass } from "../secrets/SecretInjector.ts"
 import * as CopyPort from "./CopyPort.ts"
@@ -49,11 +48,8 @@ const overloaded: Operations.Failure = {
 const digestOf = (token: string): string => hash("sha256", token)
 
 /** Ignores other upgrades, such as the `h2c` that Java's client offers. */
-class Request extends WebSocketUpgrade.Request {
-  protected override isHandshake(): boolean {
-    return this.method === "GET" && this.headers.upgrade === Wire.protocol
-  }
-}
+const isHandshake = ({ headers, method }: Http.IncomingMessage): boolean =>
+  method === "GET" && headers.upgrade === Wire.protocol
 
 export class KvServer {
   readonly #options: Options
@@ -75,7 +71,7 @@ export class KvServer {
     this.#server = NodeHttp.createServer<typeof Http.IncomingMessage>({
       ...timeouts,
       noDelay: true,
-      IncomingMessage: Request
+      shouldUpgradeCallback: isHandshake
     }, this.#onRequest)
       .on("checkContinue", this.#onRequest)
       .on("upgrade", (request, _, rest) => this.#onUpgrade(request, rest))

@@ -55,9 +55,10 @@ export const make = (send: MemoryConnection.Send, timeline: Timeline): typeof fe
     socket.on("newListener", (event) => event === "readable" && release())
     queueMicrotask(() => done(null, socket))
   })
-  const options: RequestInit = new Proxy({}, {
-    get: (_, name) => name === "dispatcher" ? dispatcher : Reflect.get(Object(init), name)
-  })
+  const options: RequestInit = new Proxy(
+    {},
+    { get: (_, name) => name === "dispatcher" ? dispatcher : Reflect.get(Object(init), name) }
+  )
 
   try {
     return FetchedResponse.patch(await nodeFetch(input, options))

@@ -20,8 +20,10 @@ export const during = async (cluster: Cluster, step: () => Promise<void>): Promi
       const { body, status } = await Fleet.admin(node, "/metrics")
       // The node is being restarted.
       if (status !== 200) return
-      const counts = Array.from(body.matchAll(/^shoal_function_evictions_total\S* (\d+)$/gm), ([, count]) =>
-        Number(count))
+      const counts = Array.from(
+        body.matchAll(/^shoal_function_evictions_total\S* (\d+)$/gm),
+        ([, count]) => Number(count)
+      )
       samples.set(node, [...samples.get(node) ?? [], sum(counts)])
     })
   await sample()

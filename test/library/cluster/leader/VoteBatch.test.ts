@@ -56,15 +56,15 @@ describe("Batched leases", () => {
       yield* TestClock.adjust("2 seconds")
       const json = (name: string) => Broadcast.define({ name: `shoal/leader/${name}`, schema: Schema.Json })
       const answers: Array<Schema.Json> = []
-      yield* candidate.fork(Membership.use(({ messages }) =>
-        Stream.runForEach(messages(json("answer")), ({ value }) => Effect.sync(() => answers.push(value)))
-      ))
+      yield* candidate.fork(
+        Membership.use(({ messages }) =>
+          Stream.runForEach(messages(json("answer")), ({ value }) => Effect.sync(() => answers.push(value)))
+        )
+      )
       yield* TestClock.adjust(1)
 
       const ask = { election: "import", candidate: 7, at: 1, fence: 0, settings: 0, wish: "look" }
-      yield* candidate.run(Membership.use(({ send }) =>
-        send(id("a"), json("ask"), ask)
-      ))
+      yield* candidate.run(Membership.use(({ send }) => send(id("a"), json("ask"), ask)))
       yield* TestClock.adjust("1 second")
       const { bootId } = yield* a.run(Membership.use(({ self }) => self))
       assert.lengthOf(answers, 1)

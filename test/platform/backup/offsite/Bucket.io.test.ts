@@ -22,10 +22,10 @@ const serve = async (
   })
   await once(server.listen(0, "127.0.0.1"), "listening")
   const endpoint = `http://127.0.0.1:${(server.address() as AddressInfo).port}`
-  return Bucket.make({ url: "s3://bucket", endpoint }, {
-    credentials: { accessKeyId: "a", secretAccessKey: "b" },
-    retries: 0
-  })
+  return Bucket.make(
+    { url: "s3://bucket", endpoint },
+    { credentials: { accessKeyId: "a", secretAccessKey: "b" }, retries: 0 }
+  )
 }
 
 const page = (keys: ReadonlyArray<string>, token?: string) =>

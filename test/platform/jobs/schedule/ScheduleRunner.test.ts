@@ -169,10 +169,12 @@ describe("ScheduleRunner", () => {
   it("applies each schedule's policy after the whole cluster was down for five minutes", () => {
     const { cluster, deploy, kill, origin, progress, queue, runUntil, startRunner } = start()
     const minutes = [1, 2, 3].map((offset) => (origin / 60_000 + offset) % 60)
-    deploy("v1", { cron: "* * * * *", missed: "all" }, { cron: "* * * * * *" }, {
-      cron: `30 ${minutes.join()} * * * *`,
-      missed: "none"
-    })
+    deploy(
+      "v1",
+      { cron: "* * * * *", missed: "all" },
+      { cron: "* * * * * *" },
+      { cron: `30 ${minutes.join()} * * * *`, missed: "none" }
+    )
     runUntil(2.5)
     ids.forEach(kill)
     runUntil(310)

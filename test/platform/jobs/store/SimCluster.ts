@@ -121,9 +121,11 @@ export class SimCluster {
               return resume(Effect.fail(new Unreachable({ id, reason: "Refused", detail: "", hasExited: true })))
             }
             this.#fork(target, use(target.embedded.handlers)).addObserver((exit) =>
-              deliver(id, node.id, () =>
-                resume(Effect.mapError(exit, () =>
-                  new Unreachable({ id, reason: "Dial", detail: "" }))))
+              deliver(
+                id,
+                node.id,
+                () => resume(Effect.mapError(exit, () => new Unreachable({ id, reason: "Dial", detail: "" })))
+              )
             )
           })
         })

@@ -319,8 +319,10 @@ describe("a large file", () => {
     expect(copy.run("inspect")).toMatchObject({ verification: undefined, damaged: [] })
   })
 
-  const redefine = (from: string, to: string) =>
-    `PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = replace(sql, '${from}', '${to}') WHERE name = 'live';
+  const redefine = (
+    from: string,
+    to: string
+  ) => `PRAGMA writable_schema = ON; UPDATE sqlite_schema SET sql = replace(sql, '${from}', '${to}') WHERE name = 'live';
     PRAGMA writable_schema = RESET;`
 
   it.each([

@@ -34,7 +34,7 @@ const checks: Record<string, (table: Table, database: DatabaseSync) => boolean> 
   list: (table) => table.list("n ", "", 100).map(({ path }) => path).join() === rows.map(({ path }) => path).join(),
   compare: (table) =>
     table.identify("n", undefined, 100).map(({ path }) => table.get(path)?.path).join() ===
-      rows.map(({ path }) => path).join(),
+    rows.map(({ path }) => path).join(),
   sweep: (table) => !table.obsolete(now, { expired: 9, tombstones: 9 }).some((path) => live.includes(path)),
   parts: (table) => blobs.every((blob, i) => (table.getPart(blob, 0)?.[0] ?? i) === i),
   collect: (table, database) => {

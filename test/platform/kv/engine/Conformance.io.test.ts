@@ -188,9 +188,10 @@ describe.each(["embedded", "postgres"])("the %s engine", (name) => {
     const touched = await touch("key", { expiresAt: 6e12 })
     expect(await get("key")).toMatchObject({ ...touched, _tag: "Found", value: "b", metadata: "1", expiresAt: 6e12 })
     await put("key", random(70_000), { keepsLifetime: true })
-    expect([await touch("key", { ttlMs: 1 }), await get("key")]).toMatchObject([{ reason: "too-large" }, {
-      expiresAt: 6e12
-    }])
+    expect([await touch("key", { ttlMs: 1 }), await get("key")]).toMatchObject([
+      { reason: "too-large" },
+      { expiresAt: 6e12 }
+    ])
 
     await Promise.all([remove("key"), put("past", "", { expiresAt: 1 })])
     for (const key of ["key", "past"]) {

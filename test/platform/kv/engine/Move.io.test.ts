@@ -118,8 +118,7 @@ describe("a store in PostgreSQL", () => {
   it("rewrites no row with every batch, so that an open snapshot does not slow it down", async () => {
     await using node = await start()
     await node.move(postgres.url)
-    const watch = ([table, key]: ReadonlyArray<string>) =>
-      `CREATE FUNCTION ${key}_seen() RETURNS trigger
+    const watch = ([table, key]: ReadonlyArray<string>) => `CREATE FUNCTION ${key}_seen() RETURNS trigger
         AS 'BEGIN INSERT INTO updates VALUES (NEW.${key}::text); RETURN NEW; END' LANGUAGE plpgsql;
       CREATE TRIGGER seen AFTER UPDATE ON ${table} FOR EACH ROW EXECUTE FUNCTION ${key}_seen();`
     const tables = [["shoal_kv", "path"], ["shoal_kv_usage", "namespace"], ["shoal_kv_state", "format"]]

@@ -26,13 +26,16 @@ const started = Effect.fnUntraced(function*(exporter: typeof Exporters.traces, e
       if (collector.responds) response.writeHead(collector.status).end(collector.body)
       Queue.offerUnsafe(bodies, body)
     }), { requestCert: true })
-  const { settings } = OtelSettings.read({
-    OTEL_EXPORTER_OTLP_ENDPOINT: origin,
-    OTEL_EXPORTER_OTLP_CERTIFICATE: TlsServer.certFile,
-    OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE: TlsServer.certFile,
-    OTEL_EXPORTER_OTLP_CLIENT_KEY: TlsServer.keyFile,
-    ...env
-  }, { instance: "n1", release: "1" })
+  const { settings } = OtelSettings.read(
+    {
+      OTEL_EXPORTER_OTLP_ENDPOINT: origin,
+      OTEL_EXPORTER_OTLP_CERTIFICATE: TlsServer.certFile,
+      OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE: TlsServer.certFile,
+      OTEL_EXPORTER_OTLP_CLIENT_KEY: TlsServer.keyFile,
+      ...env
+    },
+    { instance: "n1", release: "1" }
+  )
   assert.isDefined(settings)
   // Closing an exporter waits for its requests, until a timeout.
   const scope = yield* Effect.acquireRelease(

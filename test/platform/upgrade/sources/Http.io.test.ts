@@ -12,8 +12,6 @@ import * as Packed from "./Packed.ts"
 import * as Server from "./Server.ts"
 import * as Sources from "./Sources.ts"
 
-const supportsProxies = process.allowedNodeEnvironmentFlags.has("--use-env-proxy")
-
 const started = Effect.gen(function*() {
   const server = yield* Server.make
   const archive = yield* Packed.pack(Packed.filesOf("1.1.0"))
@@ -60,10 +58,11 @@ describe("requests to release servers", () => {
     Effect.gen(function*() {
       const { archive, install, list, pages } = yield* started
       pages["/release.json"] = { body: Zlib.gzipSync(list), headers: { "content-encoding": "gzip" } }
-      const bodies = [["gzip", archive], ["gzip", Zlib.gzipSync(archive)], [
-        "br",
-        Zlib.brotliCompressSync(archive)
-      ]] as const
+      const bodies = [
+        ["gzip", archive],
+        ["gzip", Zlib.gzipSync(archive)],
+        ["br", Zlib.brotliCompressSync(archive)]
+      ] as const
       for (const [encoding, body] of bodies) {
         pages["/a.tgz"] = { body, headers: { "content-encoding": encoding } }
         assert.strictEqual(yield* install(), "/a.tgz")
@@ -93,7 +92,7 @@ describe("requests to release servers", () => {
     }))
 })
 
-describe.runIf(supportsProxies)("requests through a proxy", () => {
+describe("requests through a proxy", () => {
   it.live("follow HTTP_PROXY and NO_PROXY", () =>
     Effect.gen(function*() {
       const { install, server } = yield* started

@@ -61,10 +61,10 @@ describe("A member's code", () => {
     const { a, b, log } = await openPair()
     await evaluate(a, `require("stream").Readable.from(["piped\\n"]).pipe(process.stdout).columns = 5, sleep(20)`)
     assert.strictEqual((await log.find("piped")).name, "a")
-    assert.deepStrictEqual(await evaluateAll([a, b], "[process.stdout.writableEnded, console._stdout.columns]"), [[
-      false,
-      5
-    ], [false, null]])
+    assert.deepStrictEqual(await evaluateAll([a, b], "[process.stdout.writableEnded, console._stdout.columns]"), [
+      [false, 5],
+      [false, null]
+    ])
   })
 
   it("can use the descriptors of its standard streams", async () => {
@@ -131,10 +131,10 @@ describe("A change to a shared object", () => {
     const { a, b, reasons, start } = await openPair()
     for (const member of [a, b]) await evaluate(member, `${polyfill}; 0`)
     const members = [a, b, await start("c", `await 0; ${polyfill}`), await start("d")]
-    assert.deepStrictEqual([await evaluateAll(members, `"sum" in [] && [].sum()`), reasons()], [
-      ["a", "b", "c", false],
-      []
-    ])
+    assert.deepStrictEqual(
+      [await evaluateAll(members, `"sum" in [] && [].sum()`), reasons()],
+      [["a", "b", "c", false], []]
+    )
   })
 
   it("does not hide a missing polyfill, global or patch from a neighbor", async () => {
@@ -250,10 +250,10 @@ describe("A change to a shared object", () => {
     )
     await evaluate(b, `require("worker_threads").parentPort.emit("go")`)
     await waitUntil("the verdict", () => reasons().length > 0)
-    assert.deepStrictEqual([reasons(), await evaluate(b, status)], [
-      ["a: it changes http.STATUS_CODES.418"],
-      "I'm a Teapot"
-    ])
+    assert.deepStrictEqual(
+      [reasons(), await evaluate(b, status)],
+      [["a: it changes http.STATUS_CODES.418"], "I'm a Teapot"]
+    )
   })
 
   it("is undone in a busy group, and traced when it happens again", async () => {
@@ -289,18 +289,24 @@ describe("A change to a shared object", () => {
     const { a, b, failures, reasons, start } = await openPair()
     const running = send(b, "sleep(800).then(() => 1)", "POST")
     await evaluate(a, `${code}, 0`)
-    assert.deepStrictEqual([(await b.exited).kind, (await running).body, reasons()], ["stopped", "1", [
-      `a: it ${action}`
-    ]])
+    assert.deepStrictEqual(
+      [(await b.exited).kind, (await running).body, reasons()],
+      ["stopped", "1", [
+        `a: it ${action}`
+      ]]
+    )
     assert.strictEqual(failures[0]?.cause, `a ${action}, which cannot be undone`)
     assert.isTrue((await start("b")).isShared)
   })
 
   it("starts its author alone if it happens during the load and cannot be undone", async () => {
     const { a, b, reasons } = await openPair("", "Object.freeze(Math)")
-    assert.deepStrictEqual([(await a.exited).kind, b.isShared, reasons()], ["stopped", undefined, [
-      "b: it changes Math"
-    ]])
+    assert.deepStrictEqual(
+      [(await a.exited).kind, b.isShared, reasons()],
+      ["stopped", undefined, [
+        "b: it changes Math"
+      ]]
+    )
   })
 })
 

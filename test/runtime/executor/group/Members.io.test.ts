@@ -117,8 +117,7 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
   it("lose their timers, sockets and children when unloaded, while their neighbors keep theirs", async () => {
     const [{ log, start }, server] = await Promise.all([open(mode), listen()])
     const [leaving, staying] = [await start(), await start()]
-    const get = (path: string) =>
-      `new Promise((done) =>
+    const get = (path: string) => `new Promise((done) =>
       require("http").get("${server.url}${path}", (response) => response.resume().on("end", () => done("got"))))`
     await evaluate(leaving, `Promise.all([fetch("${server.url}").then((_) => _.text()), ${get("/")}])`)
     await evaluate(

@@ -170,10 +170,10 @@ describe.each(modes)("A misbehaving member, %s isolation", (mode) => {
     await log.find("blocking")
     const unread = send(neighbor, "0", "POST")
     process.kill(pool.pids[0] ?? assert.fail(), "SIGKILL")
-    assert.deepStrictEqual([(await started).error?.code, (await unread).error?.code], [
-      Executor.displaced,
-      Executor.unread
-    ])
+    assert.deepStrictEqual(
+      [(await started).error?.code, (await unread).error?.code],
+      [Executor.displaced, Executor.unread]
+    )
   })
 
   it("is not blamed for a process that was killed from outside", async () => {

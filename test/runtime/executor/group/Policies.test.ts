@@ -74,10 +74,10 @@ describe("StallDetector", () => {
 describe("LoadTimeout", () => {
   it("blames a load only for the time that it ran, and extends the timeout while cores are scarce", () => {
     const timeout = new LoadTimeout()
-    assert.deepStrictEqual([timeout.expire({ now: 0, elapsedMs: 3000, starvedMs: 500 }), timeout.at(1)], [
-      "blocked",
-      3000
-    ])
+    assert.deepStrictEqual(
+      [timeout.expire({ now: 0, elapsedMs: 3000, starvedMs: 500 }), timeout.at(1)],
+      ["blocked", 3000]
+    )
     assert.strictEqual(timeout.expire({ now: 0, elapsedMs: 3000, starvedMs: 2900 }), "starved")
     assert.deepStrictEqual([timeout.at(1), timeout.at(60_000)], [90_000, 3000])
     assert.strictEqual(timeout.expire({ now: 0, elapsedMs: 90_000, starvedMs: 87_000 }), "blocked")
@@ -159,12 +159,10 @@ describe("GroupPolicy", () => {
   it("separates a member over its limit, or the one that fills the group, and otherwise splits a full group", () => {
     const relieve = (memoryMb: number, totalMb: number) =>
       summarize(GroupPolicy.relieveMemory(members(40, { memoryMb }), { totalMb, softMb: 400 }))
-    assert.deepStrictEqual([relieve(150, 200), relieve(100, 200), relieve(100, 410), relieve(9, 410)], [
-      "Separate 1 from v0",
-      "None",
-      "Separate 1 from v0",
-      "Split 10 from v3"
-    ])
+    assert.deepStrictEqual(
+      [relieve(150, 200), relieve(100, 200), relieve(100, 410), relieve(9, 410)],
+      ["Separate 1 from v0", "None", "Separate 1 from v0", "Split 10 from v3"]
+    )
     const guessed = members(40, { memoryMb: 150, guessedMb: 100 })
     assert.strictEqual(summarize(GroupPolicy.relieveMemory(guessed, { totalMb: 200, softMb: 400 })), "Weigh")
   })

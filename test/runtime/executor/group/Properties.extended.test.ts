@@ -53,10 +53,9 @@ const code = `
   }
   ${evaluator}`
 
-/** `npm ci` rejects that lockfile, which lacks the binaries for other architectures. */
 const findOldest = (): string =>
   Path.join(
-    Corpus.install(Path.resolve(import.meta.dirname, "../../../system/install/oldest"), "install"),
+    Corpus.install(Path.resolve(import.meta.dirname, "../../../system/install/oldest")),
     `node-linux-${process.arch}/bin/node`
   )
 

@@ -44,8 +44,7 @@ const count = (mark: string): number =>
 const daemon = (mark: string) =>
   `(await import("node:child_process")).spawn("/bin/sleep", ["600"], { argv0: "${mark}", detached: true, stdio: "ignore" })`
 
-const handler = (expression: string) =>
-  `import * as Fs from "node:fs"
+const handler = (expression: string) => `import * as Fs from "node:fs"
   export default async () => { try { return new Response(String(${expression})) } catch (e) { return new Response(e.code) } }`
 
 describe.runIf(process.platform === "linux")("With isolation", async () => {
@@ -266,10 +265,14 @@ describe.runIf(process.platform === "linux")("With isolation", async () => {
   })
 
   it("a task gets its grace period, even behind a shell", async () => {
-    const spec = Apps.write(cache, { script: "true" }, {
-      "a.js": `process.on("SIGTERM", () => setTimeout(() => process.exit(console.log("cleaned up")), 200))
+    const spec = Apps.write(
+      cache,
+      { script: "true" },
+      {
+        "a.js": `process.on("SIGTERM", () => setTimeout(() => process.exit(console.log("cleaned up")), 200))
         console.log("waiting"); setInterval(() => {}, 1000)`
-    })
+      }
+    )
     const task = await pool.run({
       ...spec,
       command: "node a.js; true",

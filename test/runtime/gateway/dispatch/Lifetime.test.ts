@@ -27,11 +27,11 @@ const end = ({ awaited, content = "other", head = 0, last = Infinity, limits, op
     if (second === head) Lifetime.respond(lifetime, lifetime.steppedAt)
     const bytes = Math.max(0, Math.min(second, last) - head) * 1000
     const call = { awaited, content, node: undefined, isEntry: true, uploadProgress: 0 }
-    const action = Lifetime.step(lifetime, { ...call, sentBytes: bytes, downloadProgress: bytes }, {
-      now: second * 1000,
-      pressure: pressure !== undefined && second >= pressure[0] ? pressure[1] : "none",
-      rules
-    })
+    const action = Lifetime.step(
+      lifetime,
+      { ...call, sentBytes: bytes, downloadProgress: bytes },
+      { now: second * 1000, pressure: pressure !== undefined && second >= pressure[0] ? pressure[1] : "none", rules }
+    )
     if (action === "stream") Lifetime.stream(lifetime)
     else if (action !== "continue" && action !== "buffer" && action !== "yield") return `${action} at ${second}`
   }

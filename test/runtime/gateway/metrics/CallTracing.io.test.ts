@@ -103,11 +103,13 @@ describe("CallTracing", () => {
   it("continues a trace from a later version of the header", async () => {
     const { nodes, received } = await traced(always)
     await using _ = nodes
-    const cases = [["01", "", true], ["cc", "-more", true], ["cc", "x", false], ["ff", "", false], [
-      "00",
-      "-more",
-      false
-    ]] as const
+    const cases = [
+      ["01", "", true],
+      ["cc", "-more", true],
+      ["cc", "x", false],
+      ["ff", "", false],
+      ["00", "-more", false]
+    ] as const
     for (const [version, rest, continues] of cases) {
       const { traceparent = "" } = await received({ traceparent: `${version}-${traceId}-b7ad6b7169203331-01${rest}` })
       assert.strictEqual(traceparent.startsWith(`00-${traceId}`), continues, version + rest)

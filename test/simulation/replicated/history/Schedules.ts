@@ -288,12 +288,15 @@ export const run = (options: Options): Effect.Effect<ReadonlyArray<string>> =>
     const minorityTimeout = library === current && !isMixed && seed % 3 === 2 ? 30_000 : undefined
     const shop = yield* Shop.make({ seed, library, beside, minorityTimeout, isMixed, spreadBy, verbose })
     const done: Array<string> = []
-    yield* Effect.catch(play(shop, size, options, done), (error) =>
-      Effect.sync(() =>
-        shop.history.violate("converges", Schema.is(Violation)(error) ? error.detail : String(error))
-      ))
+    yield* Effect.catch(
+      play(shop, size, options, done),
+      (error) =>
+        Effect.sync(() => shop.history.violate("converges", Schema.is(Violation)(error) ? error.detail : String(error)))
+    )
     yield* together(all(shop), shop.kill)
     if (shop.history.reads === 0) shop.history.violate("converges", "no read succeeded")
-    return Array.from(shop.history.violations, ([property, detail]) =>
-      `seed ${seed} (${done.join("; ")}): [${property}] ${detail}`)
+    return Array.from(
+      shop.history.violations,
+      ([property, detail]) => `seed ${seed} (${done.join("; ")}): [${property}] ${detail}`
+    )
   }).pipe(Effect.scoped, Effect.orDie, Effect.provide(TestClock.layer()))

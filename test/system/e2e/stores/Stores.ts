@@ -4,8 +4,7 @@
 
 export const packages = ["classic-level@3", "libsql@0.5", "@electric-sql/pglite@0.3"]
 
-const sqlite = (open: string, tables: ReadonlyArray<string>) =>
-  `${open}
+const sqlite = (open: string, tables: ReadonlyArray<string>) => `${open}
   const tables = ${JSON.stringify(tables)}
   for (const table of tables) db.exec("create table if not exists " + table + " (id integer primary key, padding)")
   return {
@@ -98,8 +97,9 @@ export type Name = keyof typeof stores
 export const names = Object.keys(stores) as ReadonlyArray<Name>
 
 /** `node app.js check` prints the number of rows, and fails if one is missing. The server answers with that number. */
-export const appOf = (name: Name): string =>
-  `const assert = require("node:assert"), sleep = require("node:timers/promises").setTimeout
+export const appOf = (
+  name: Name
+): string => `const assert = require("node:assert"), sleep = require("node:timers/promises").setTimeout
   const range = (from, to) => Array.from({ length: to - from }, (_, at) => from + at)
   const padding = () => require("node:crypto").randomBytes(500).toString("hex")
   const open = async () => { ${stores[name]} }
