@@ -62,7 +62,7 @@ const measure = Effect.fnUntraced(function*(name: keyof typeof loads) {
   yield* Effect.scoped(Effect.gen(function*() {
     yield* sample(read(() => performance.now()), waits)
     yield* sample(ask<number>((reply) => reply), controls)
-    yield* Effect.sleep(0)
+    yield* Effect.yieldNow
     // Plain loops, because a fiber that started and stopped the others would itself wait for a turn again and again.
     yield* Effect.acquireRelease(
       Effect.sync(() => startAll(loads[name])),

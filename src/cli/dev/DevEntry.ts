@@ -40,8 +40,7 @@ class NotBundled {
 const attempt = <A>(run: () => Promise<A>): Effect.Effect<A, NotBundled> =>
   Effect.tryPromise({ try: run, catch: () => new NotBundled() })
 
-const exists = (file: string): Effect.Effect<boolean> =>
-  Effect.match(attempt(() => fs.access(file)), { onFailure: () => false, onSuccess: () => true })
+const exists = (file: string): Effect.Effect<boolean> => Effect.isSuccess(attempt(() => fs.access(file)))
 
 const remove = (folder: string) => Effect.ignore(attempt(() => fs.rm(folder, { recursive: true, force: true })))
 

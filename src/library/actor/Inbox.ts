@@ -87,7 +87,7 @@ const slowReplyMs = 250
 const replyRemedy = "Set the mailbox option `replies: \"concurrent\"`, or pass `reply` a finished result."
 
 const refuse = (reason: MailboxError["reason"]): Effect.Effect<never, MailboxError> =>
-  Effect.suspend(() => Effect.fail(new MailboxError({ reason })))
+  Effect.failSync(() => new MailboxError({ reason }))
 
 /** Both ends of a mailbox. */
 export class Inbox<M> {

@@ -46,7 +46,9 @@ const makeInstance = (run: Run, interrupted: boolean): WorkflowInstance["Service
   let isAbandoned: boolean | undefined
   return Object.defineProperty(own, "abandoned", {
     get: () => isAbandoned ?? (run.isHalted || instance.suspended),
-    set: (value: boolean) => void (isAbandoned = value)
+    set: (value: boolean) => {
+      isAbandoned = value
+    }
   })
 }
 

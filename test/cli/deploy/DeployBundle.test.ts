@@ -132,7 +132,7 @@ describe("A deploy", () => {
     [{ "Procfile": "web: node --inspect s.js", "s.js": "" }, /its Procfile passes --inspect/],
     [
       { "function.json": { command: "php -S $HOST:$PORT" }, "data/.htaccess": "Require all denied", "a/.htaccess": "" },
-      /anyone could download the files in data\./
+      /anyone could download the files in \S*\/data\. Serve/
     ]
   ])("stops for %j", async (files, error) => assert.match(await Projects.failure(bundle(files)), error))
 

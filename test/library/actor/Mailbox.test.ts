@@ -100,7 +100,7 @@ describe("Mailbox", () => {
   it.effect("backs off while the consumer keeps failing to start", () =>
     Effect.gen(function*() {
       let starts = 0
-      const failing = Effect.andThen(Effect.suspend(() => Effect.fail(++starts)), start)
+      const failing = Effect.andThen(Effect.failSync(() => ++starts), start)
       yield* Layer.build(Mailbox.layer(Counter, failing)).pipe(Effect.provide(Logger.layer([])))
       yield* TestClock.adjust("1 minute")
       assert.strictEqual(starts, 20) // nine doublings take 5.11 s, and each later attempt takes 5 s

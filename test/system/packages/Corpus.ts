@@ -21,24 +21,24 @@ interface Project {
   readonly locked: string
 }
 
-const installCached = (name: string, { locked, manifest }: Project, command: string): string => {
+const installCached = (name: string, { locked, manifest }: Project): string => {
   const to = Path.join(folder, "..", name)
   const stamp = Path.join(to, "node_modules/.installed.json")
   if (!Fs.existsSync(stamp) || Fs.readFileSync(stamp, "utf8") !== locked) {
     copy([".npmrc"], { from: import.meta.dirname, to })
     Fs.writeFileSync(Path.join(to, "package.json"), manifest)
     Fs.writeFileSync(Path.join(to, "package-lock.json"), locked)
-    execFileSync("npm", [command, "--prefer-offline"], { cwd: to, stdio: ["ignore", "inherit", "inherit"] })
+    execFileSync("npm", ["ci", "--prefer-offline"], { cwd: to, stdio: ["ignore", "inherit", "inherit"] })
     Fs.writeFileSync(stamp, locked)
   }
   return Path.dirname(stamp)
 }
 
 /** Installs a project's dependencies. Returns the `node_modules` directory, which is reused until the lockfile changes. */
-export const install = (from: string, command: "ci" | "install" = "ci"): string => {
+export const install = (from: string): string => {
   const read = (name: string): string => Fs.readFileSync(Path.join(from, name), "utf8")
   const project = { manifest: read("package.json"), locked: read("package-lock.json") }
-  return installCached(Path.basename(from), project, command)
+  return installCached(Path.basename(from), project)
 }
 
 export const modules = (): string => install(import.meta.dirname)
@@ -61,7 +61,7 @@ export const subset = (names: ReadonlyArray<string>): string => {
   }
   const packages = { "": root, ...Object.fromEntries(withDependencies(names).map((path) => [path, entries[path]])) }
   const project = { manifest: JSON.stringify(root), locked: JSON.stringify({ lockfileVersion: 3, packages }) }
-  return installCached(`packages-${names.join("-")}`, project, "ci")
+  return installCached(`packages-${names.join("-")}`, project)
 }
 
 /** Copies packages and their dependencies into a project, as `npm install` would. */

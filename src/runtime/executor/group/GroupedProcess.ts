@@ -34,7 +34,12 @@ const separateEnvironment = (): void => {
     const start = GroupedFunction.current()?.start
     return { env: start === undefined ? shared : new Proxy({ ...shared, ...environmentOf(start) }, asText) }
   })
-  Object.defineProperty(process, "env", { get: () => own().env, set: (env) => own().env = env })
+  Object.defineProperty(process, "env", {
+    get: () => own().env,
+    set: (env) => {
+      own().env = env
+    }
+  })
   override("loadEnvFile", (_, [path]) => {
     const variables = parseEnv(readFileSync((path ?? ".env") as string, "utf8"))
     for (const [name, value] of Object.entries(variables)) process.env[name] ??= value

@@ -77,7 +77,12 @@ const separateHttpAgents = (): void => {
     const { Agent, globalAgent } = module
     const options: Http.AgentOptions = Reflect.get(globalAgent, "options")
     const own = FunctionScope.local(() => ({ agent: new Agent({ ...options }) }))
-    Object.defineProperty(module, "globalAgent", { get: () => own().agent, set: (agent) => own().agent = agent })
+    Object.defineProperty(module, "globalAgent", {
+      get: () => own().agent,
+      set: (agent) => {
+        own().agent = agent
+      }
+    })
   }
   // `http.request` finds its default agent here.
   const internal = Warnings.suppress(() => process.getBuiltinModule("_http_agent"))
