@@ -2,7 +2,8 @@
  * `take`), and the outcome of each attempt is recorded.
  *
  * Before a job runs, the claim is sent to its holders (the nodes that store it). If a holder has a newer version of the
- * job, for example after a takeover, this node leaves the job to its new owner. */
+ * job, for example after a takeover, this node leaves the job to its new owner. If too few holders respond, this
+ * node may be cut off, and the others may take the job over. It then runs the job only if its side has the lease. */
 import * as Clock from "effect/Clock"
 import * as Deferred from "effect/Deferred"
 import * as Effect from "effect/Effect"
@@ -13,7 +14,7 @@ import * as Scope from "effect/Scope"
 import type { JobDisk } from "./JobDisk.ts"
 import * as JobRecord from "./JobRecord.ts"
 import type { Service } from "./JobStore.ts"
-import type { Replicator } from "./Replicator.ts"
+import type { Delivery, Replicator } from "./Replicator.ts"
 import type { Roster } from "./Roster.ts"
 import * as Settlement from "./Settlement.ts"
 import * as StoreRules from "./StoreRules.ts"
@@ -22,6 +23,7 @@ type Record = JobRecord.JobRecord
 
 export interface Options {
   readonly disk: JobDisk
+  readonly hasMandate: Effect.Effect<boolean>
   readonly roster: Roster
   readonly replicator: Replicator
   /** Completes whenever the node may run jobs. */
@@ -44,12 +46,16 @@ interface Queue {
 
 /** Unresponsive holders delay a batch of jobs by at most this long. */
 const fenceTimeout = "1 second"
+/** A job that lacks the lease is put off for this long, so that the jobs behind it can run. */
+const postponementMs = 2000
+/** Keeps a backlog of such jobs from occupying the node. */
+const postponementPause = "50 millis"
 /** A new job's copies wait at most this long for its claim. */
 const claimTimeout = "20 millis"
 /** Caps each sleep, so that a change to the system clock cannot hold up a delayed job for long. */
 const maxSleepMs = 60_000
 
-export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replicator, roster }: Options) {
+export const make = Effect.fnUntraced(function*({ disk, hasMandate, onWaiting, ready, replicator, roster }: Options) {
   const clock = yield* Clock.Clock
   const fork = yield* FiberSet.makeRuntime()
   const queues = new Map<string, Queue>()
@@ -84,25 +90,36 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
     }))
   }
 
-  /** Returns the claims that no holder has rejected. */
+  /** A majority of the holders is enough until gossip declares one of them dead, because no takeover comes earlier. */
+  const isBacked = ({ holders }: Record, deliveries: ReadonlyArray<Delivery>): boolean =>
+    2 * (1 + deliveries.filter((delivery) => delivery === "stored").length) > holders.length &&
+    holders.every((id) => roster.isMember(id))
+
+  /** Returns the claims that must not run now, each with its delay. */
   const fence = Effect.fnUntraced(function*(records: ReadonlyArray<Record>) {
-    const accepted = new Set(records.filter(({ state }) => state === "running"))
+    const refused = new Map(records.filter(({ state }) => state !== "running").map((record) => [record, 0]))
     const shared = records.filter(({ holders }) => holders.length > 1)
-    const check = (record: Record) => {
+      .map((record) => ({ record, deliveries: new Array<Delivery>() }))
+    if (shared.length === 0) return refused
+
+    const isSilent = (id: string) => roster.troubleOf(id) === "silent"
+    const check = ({ deliveries, record }: typeof shared[number]) => {
       const claim = JobRecord.withoutElement(record)
-      const isSilent = (id: string) => roster.troubleOf(id) === "silent"
       replicator.post(claim, record.holders.filter(isSilent))
-      return Effect.map(replicator.send(claim, record.holders.filter((id) => !isSilent(id))), (deliveries) => {
-        if (deliveries.includes("superseded")) accepted.delete(record)
-      })
+      return replicator.send(claim, record.holders.filter((id) => !isSilent(id)), deliveries)
     }
-    if (shared.length > 0) {
-      yield* Effect.timeoutOption(
-        Effect.forEach(shared, check, { concurrency: "unbounded", discard: true }),
-        fenceTimeout
-      )
+    yield* Effect.timeoutOption(
+      Effect.forEach(shared, check, { concurrency: "unbounded", discard: true }),
+      fenceTimeout
+    )
+
+    const doubtful = shared.filter(({ deliveries, record }) => !isBacked(record, deliveries))
+    if (doubtful.length > 0 && !(yield* hasMandate)) {
+      for (const { record } of doubtful) refused.set(record, postponementMs)
+      yield* Effect.sleep(postponementPause)
     }
-    return accepted
+    for (const { deliveries, record } of shared) if (deliveries.includes("superseded")) refused.set(record, 0)
+    return refused
   })
 
   /** Claims jobs for the current takers. Returns the time at which the next job is due. `DiskHealth` reports errors. */
@@ -114,12 +131,13 @@ export const make = Effect.fnUntraced(function*({ disk, onWaiting, ready, replic
     for (const { id } of records) claimed.add(id)
     // This resumes the waiters at once, so a new job precedes its claim in each outbox.
     if (nextClaim !== undefined) Deferred.doneUnsafe(nextClaim, Effect.void)
-    const accepted = yield* fence(records)
+    const refused = yield* fence(records)
     track(records.length)
     for (const record of records) {
       const [taker] = takers
-      if (taker === undefined || !accepted.has(record)) settle(record, { _tag: "Released", delayMs: 0 })
-      else {
+      if (taker === undefined || refused.has(record)) {
+        settle(record, { _tag: "Released", delayMs: refused.get(record) ?? 0 })
+      } else {
         takers.delete(taker)
         taker.record = record
         taker.resume?.(record)

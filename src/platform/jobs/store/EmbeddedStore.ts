@@ -1,8 +1,8 @@
 /** The default job store, which replicates jobs across the nodes' own disks.
  *
  * The node that accepts a job owns it, and copies it to `min(N, 3)` disks before acknowledging it. If the owner fails,
- * the next node that holds a copy takes over. The store does not use consensus. During a partition, both sides may run
- * the same job, but the job is never lost. */
+ * the next node that holds a copy takes over. During a partition, only the side with the master's lease goes on with
+ * the jobs that both sides hold. An attempt that was running at the time may repeat, but no job is lost. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Duration from "effect/Duration"
@@ -30,6 +30,7 @@ import { JobServer } from "./JobServer.ts"
 import { JobStore, type JobStoreError, type Service } from "./JobStore.ts"
 import type { JobTable } from "./JobTable.ts"
 import * as Lookup from "./Lookup.ts"
+import * as Mandate from "./Mandate.ts"
 import * as Repair from "./Repair.ts"
 import * as Replicator from "./Replicator.ts"
 import { Roster } from "./Roster.ts"
@@ -159,7 +160,7 @@ export const make = Effect.fnUntraced(function*(
     claims.wake(queue)
     announce(queue)
   }
-  const parts = { disk, health, peers, ready, roster, onWaiting }
+  const parts = { disk, health, peers, ready, roster, onWaiting, hasMandate: yield* Mandate.make(peers) }
   const replicator = yield* Replicator.make({ ...parts, onDamage })
   const repair = Repair.make({ ...parts, replicator, damaged, stalls: yield* Stalls.make })
   const claims = yield* Claims.make({ ...parts, replicator })

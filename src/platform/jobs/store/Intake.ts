@@ -94,7 +94,7 @@ const store = Effect.fnUntraced(function*(options: Options, job: NewJob, element
   // Check the holders again. If the membership changed just now, the resulting repair may have run before this job
   // was stored.
   const isSecure = !deliveries.includes("failed") && roster.plan(holders)._tag === "Sync"
-  return accepted(roster, (isSecure ? undefined : yield* repair.secure(id)) ?? holders.length)
+  return accepted(roster, (isSecure ? undefined : yield* repair.secure(id, { isNew: true })) ?? holders.length)
 })
 
 export const make = Effect.fnUntraced(function*(options: Options) {

@@ -58,9 +58,9 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
     if (result.record.state === "waiting") onWaiting(result.record.queue)
     const { changed, record } = result
     const copies = yield* repair.secure(id)
-    const isReached = (holder: string) => roster.isLive(holder) && roster.troubleOf(holder) !== "silent"
     // A job that has moved does not remember its former holders, so any absent node may be one of them.
-    const isUnconfirmed = !record.holders.every(isReached) || (record.term > 0 && (yield* peers.hasAbsent))
+    const isUnconfirmed = !record.holders.every((holder) => roster.isReached(holder)) ||
+      (record.term > 0 && (yield* peers.hasAbsent))
     return { job: JobRecord.toJob(record), changed, copies, isUnconfirmed }
   })
 

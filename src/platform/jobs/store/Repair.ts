@@ -7,7 +7,7 @@ import * as Semaphore from "effect/Semaphore"
 import type { Stalls } from "../Stalls.ts"
 import type { JobDisk } from "./JobDisk.ts"
 import * as JobRecord from "./JobRecord.ts"
-import type { Node, Roster } from "./Roster.ts"
+import type { Node, Plan, Roster } from "./Roster.ts"
 import { unavailable } from "./StoreRules.ts"
 import * as Sweeper from "./Sweeper.ts"
 
@@ -33,6 +33,12 @@ const cannotReplicate = (roster: Roster) => ({
   check: "jobs",
   message: `some jobs have too few copies, because they cannot be replicated to ${troubled(roster)}`,
   remedy: "Check the disks of those nodes, and that this node can reach their --rpc addresses."
+})
+
+const lacksLease = (awaited: ReadonlySet<string>) => ({
+  check: "jobs",
+  message: `some jobs are waiting for ${[...awaited].join(", ")}, which may be running them behind a network failure`,
+  remedy: "Start or reconnect those nodes, or run `shoal forget NAME` for those that are gone for good."
 })
 
 const groupsOn = (disk: JobDisk) =>
@@ -64,23 +70,27 @@ const rejoin = (options: Options) =>
   }).pipe(Effect.timeoutOption(rejoinTimeout), Effect.ignore)
 
 /** Waits until every holder has stored a job. Holders that do not respond are replaced, and those that have no
- * room for the job are dropped. Returns the number of copies, if the job still needs any. */
+ * room for the job are dropped. Returns the number of copies, if the job still needs any.
+ *
+ * Only a new job replaces absent holders without the lease, because the other side of a partition does not know it. */
 const secure = Effect.fnUntraced(
-  function*(sweeper: Sweeper.Sweeper, id: string) {
+  function*(sweeper: Sweeper.Sweeper, id: string, isNew: boolean) {
     const { disk, roster } = sweeper
     for (let keepsFull = true;; keepsFull = false) {
       const record = yield* disk.run("find", { id, withElement: false })
       if (record === undefined || record.state === "succeeded" || JobRecord.isHeld(record)) return undefined
-      const plan = roster.plan(record.holders, true, keepsFull)
       if (roster.choose(record.holders, true, keepsFull).length === 0) return 1
-      const nodes = plan._tag === "Move" ? plan.holders : record.holders
-      if (
-        yield* Sweeper.apply(sweeper, plan._tag === "Sync" ? { ...plan, nodes } : plan, JobRecord.groupOf(record), [
-          record
-        ])
-      ) {
-        return nodes.length
-      }
+
+      const wanted = roster.plan(record.holders, true, keepsFull)
+      const isContested = !isNew && (yield* Sweeper.contenders(sweeper, wanted, record.holders)).length > 0
+      const nodes = isContested
+        ? record.holders.filter((holder) => roster.isReached(holder))
+        : wanted._tag === "Move"
+        ? wanted.holders
+        : record.holders
+      const plan: Plan = isContested || wanted._tag === "Sync" ? { _tag: "Sync", nodes } : wanted
+      if (yield* Sweeper.apply(sweeper, plan, JobRecord.groupOf(record), [record])) return nodes.length
+
       yield* Effect.sleep("100 millis")
     }
   },
@@ -105,7 +115,7 @@ export const make = (options: Options) => {
     const isStable = !roster.expire(yield* Clock.currentTimeMillis)
     const isComplete = yield* Sweeper.sweep(sweeper, yield* groups)
     if (isComplete) stalls.clear(stallKey)
-    else stalls.note(stallKey, cannotReplicate(roster))
+    else stalls.note(stallKey, sweeper.awaited.size > 0 ? lacksLease(sweeper.awaited) : cannotReplicate(roster))
     return isStable && isComplete
   }).pipe(lock.withPermits(1), Effect.orElseSucceed(() => false))
 
@@ -150,7 +160,14 @@ export const make = (options: Options) => {
     return 0
   })
 
-  return { evacuate, groups, isReplicated, rejoin: rejoin(options), run, secure: (id: string) => secure(sweeper, id) }
+  return {
+    evacuate,
+    groups,
+    isReplicated,
+    rejoin: rejoin(options),
+    run,
+    secure: (id: string, { isNew = false } = {}) => secure(sweeper, id, isNew)
+  }
 }
 
 export type Repair = ReturnType<typeof make>

@@ -40,8 +40,12 @@ export interface Replicator {
   /** Calls a peer with a timeout, and records a failure in the roster. */
   readonly call: JobPeers["call"]
   /** Sends a record to each node in `nodes`, skipping this node. If a holder lacks the job's element, the element is
-   * sent too. */
-  readonly send: (record: Record, nodes: ReadonlyArray<string>) => Effect.Effect<Array<Delivery>>
+   * sent too. `deliveries` is filled as the responses arrive. */
+  readonly send: (
+    record: Record,
+    nodes: ReadonlyArray<string>,
+    deliveries?: Array<Delivery>
+  ) => Effect.Effect<Array<Delivery>>
   /** Like `send`, but does not wait. */
   readonly post: (record: Record, nodes: ReadonlyArray<string>) => void
   /** Exchanges `Roster.Status` with a peer. Returns whether the peer responded. */
@@ -175,10 +179,9 @@ export const make = Effect.fnUntraced(function*({ disk, health, onDamage, onWait
     call,
     post,
     merge,
-    send: (record, nodes) =>
+    send: (record, nodes, deliveries = []) =>
       Effect.callback((resume) => {
         const others = nodes.filter((id) => id !== self)
-        const deliveries: Array<Delivery> = []
         if (others.length === 0) resume(Effect.succeed(deliveries))
         for (const id of others) {
           deliver(record, id, (one) => deliveries.push(one) === others.length && resume(Effect.succeed(deliveries)))

@@ -170,7 +170,17 @@ export class Roster {
 
   isLive(id: string): boolean {
     const trouble = this.troubleOf(id)
-    return (id === this.self || this.#peers.has(id)) && trouble !== "gone" && trouble !== "broken"
+    return this.isMember(id) && trouble !== "gone" && trouble !== "broken"
+  }
+
+  /** Whether a node is live, and has not ignored its last request. */
+  isReached(id: string): boolean {
+    return this.isLive(id) && this.troubleOf(id) !== "silent"
+  }
+
+  /** Whether gossip lists a node as running. */
+  isMember(id: string): boolean {
+    return id === this.self || this.#peers.has(id)
   }
 
   /** Whether a node is live and not leaving. */

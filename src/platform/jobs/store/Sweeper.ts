@@ -6,6 +6,7 @@ import * as Effect from "effect/Effect"
 import type * as Latch from "effect/Latch"
 import * as HeldJobs from "./HeldJobs.ts"
 import type { JobDisk } from "./JobDisk.ts"
+import type { JobPeers } from "./JobPeers.ts"
 import * as JobRecord from "./JobRecord.ts"
 import type { Delivery, Replicator } from "./Replicator.ts"
 import type { Plan, Roster } from "./Roster.ts"
@@ -14,6 +15,8 @@ type Record = JobRecord.JobRecord
 
 export interface Options {
   readonly disk: JobDisk
+  readonly peers: JobPeers
+  readonly hasMandate: Effect.Effect<boolean>
   readonly roster: Roster
   readonly replicator: Replicator
   /** Opened to request a repair. */
@@ -27,9 +30,16 @@ export interface Sweeper extends Options {
   /** For each group, the former holders that were replaced while unreachable. After a partition, their versions of the
    * jobs may have diverged. */
   readonly estranged: Map<string, ReadonlyArray<string>>
+  /** The absent holders that the last sweep could not replace without the lease. */
+  readonly awaited: Set<string>
 }
 
-export const make = (options: Options): Sweeper => ({ ...options, synced: new Map(), estranged: new Map() })
+export const make = (options: Options): Sweeper => ({
+  ...options,
+  synced: new Map(),
+  estranged: new Map(),
+  awaited: new Set()
+})
 
 const pageSize = 500
 const maxEstranged = 16
@@ -48,6 +58,19 @@ const confirm = (
   Effect.filter(records, (record) => Effect.map(replicator.send(record, nodes), (all) => all.every(confirms)), {
     concurrency: pageSize
   })
+
+/** The holders that a plan replaces although they may be running behind a partition, unless this side has the lease. */
+export const contenders = Effect.fnUntraced(
+  function*({ hasMandate, peers, roster }: Sweeper, plan: Plan, holders: ReadonlyArray<string>) {
+    if (plan._tag !== "Move") return []
+
+    const hasAbsent = yield* peers.hasAbsent
+    const mayBeCutOff = (id: string): boolean =>
+      roster.isMember(id) ? !roster.isReached(id) && roster.troubleOf(id) !== "broken" : hasAbsent
+    const replaced = holders.filter((id) => !plan.holders.includes(id) && mayBeCutOff(id))
+    return replaced.length === 0 || (yield* hasMandate) ? [] : replaced
+  }
+)
 
 /** Carries out a plan for some records of a group. Returns whether it succeeded for all of them. */
 export const apply = Effect.fnUntraced(
@@ -123,6 +146,10 @@ const repairGroup = Effect.fnUntraced(function*(sweeper: Sweeper, group: string)
   for (let after: string | undefined = ""; after !== undefined;) {
     const records: ReadonlyArray<Record> = yield* disk.run("page", { group, after, limit: pageSize })
     const plan = roster.plan(holders)
+    const awaited = yield* contenders(sweeper, plan, holders)
+    for (const id of awaited) sweeper.awaited.add(id)
+    if (awaited.length > 0) return false
+
     if (!(yield* apply(sweeper, plan, group, records))) isComplete = false
     const targets = plan._tag === "Sync" ? plan.nodes : plan._tag === "Move" ? plan.holders : holders
     // Waiting for an unresponsive node on every page would delay the other groups.
@@ -150,6 +177,7 @@ const reconcile = Effect.fnUntraced(function*({ disk, estranged, replicator, ros
 export const sweep = Effect.fnUntraced(function*(sweeper: Sweeper, groups: ReadonlySet<string>) {
   const { estranged, synced } = sweeper
   let isComplete = true
+  sweeper.awaited.clear()
   for (const map of [synced, estranged]) for (const group of map.keys()) if (!groups.has(group)) map.delete(group)
   for (const group of groups) yield* reconcile(sweeper, group)
   for (const group of groups) if (!(yield* repairGroup(sweeper, group))) isComplete = false

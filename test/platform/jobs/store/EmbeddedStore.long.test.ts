@@ -113,10 +113,45 @@ describe("EmbeddedStore in a cluster", () => {
     const holders = cluster.holdersOf("a")
     cluster.isolate(["n1", ...[...cluster.nodes.keys()].filter((id) => !holders.includes(id)).slice(0, 2)])
     cluster.world.runFor(30_000)
-    assert.lengthOf(cluster.holdersOf("a"), 6)
+    assert.lengthOf(cluster.holdersOf("a"), 4)
     cluster.isolate([])
     cluster.world.runFor(2 * Duration.toMillis(hour))
     assert.strictEqual(cluster.runs.get("a"), 1)
+  })
+
+  it.each(["n1", "n2", "n1 n2"])("runs each job once while %s is cut off", (names) => {
+    const cluster = start(3)
+    const side = names.split(" ")
+    // A side with most of the holders learns of the cut only from gossip.
+    const delays = [100, 2000, 6000, 20_000].filter((ms) => side.length === 1 || ms > 8000)
+    for (const ms of delays) cluster.run("n1", (store) => store.enqueue(job(`after ${ms}`, Duration.millis(ms + 200))))
+    cluster.isolate(side)
+    cluster.world.runFor(25_000)
+    for (const id of ["n1", "n2", "n3"]) {
+      cluster.run(id, (store) => store.enqueue(job(`new on ${id}`)))
+      cluster.run(id, (store) => store.enqueue(job("after 20000")))
+    }
+    cluster.world.runFor(90_000)
+
+    const once = [...delays.map((ms) => `after ${ms}`), "new on n1", "new on n2", "new on n3"].map((id) => [id, 1])
+    assert.sameDeepMembers([...cluster.runs], once)
+    assert.match(cluster.problemsOf(side[0] ?? "").join(), /some jobs are waiting for .*n3/)
+    cluster.isolate([])
+    cluster.world.runFor(60_000)
+    assert.sameDeepMembers([...cluster.runs], once)
+    for (const id of cluster.nodes.keys()) assert.isEmpty(cluster.problemsOf(id))
+  })
+
+  it("does not run a job on a cut-off owner after the others have cancelled it", () => {
+    const cluster = start(3)
+    cluster.run("n1", (store) => store.enqueue(job("a", Duration.seconds(40))))
+    cluster.isolate(["n1"])
+    cluster.world.runFor(15_000)
+    cluster.run("n2", (store) => store.cancel("a"))
+    cluster.world.runFor(60_000)
+    cluster.isolate([])
+    cluster.world.runFor(60_000)
+    assert.isEmpty(cluster.runs)
   })
 
   it.each([0, 30_000])("does not confirm a cancellation %i ms after a holder was cut off", (ms) => {

@@ -110,6 +110,7 @@ export class SimCluster {
       bootId: node.bootId,
       nodes: Effect.sync(() => [...node.view.values()]),
       hasAbsent: Effect.sync(() => [...this.nodes.keys()].some((id) => id !== node.id && !node.view.has(id))),
+      hasLease: Effect.sleep(this.between(0.4, 2 * latencyMs)).pipe(Effect.map(() => !this.#isolated.has(node.id))),
       changes: Stream.fromEffectRepeat(Effect.andThen(node.changed.await, node.changed.close)),
       call: (id, use) =>
         Effect.callback((resume) => {
@@ -216,7 +217,7 @@ export class SimCluster {
     this.#fork(node, Effect.all([handOver, announce, Effect.sleep(1000), handOver])).addObserver(() => this.kill(id))
   }
 
-  /** Cuts these nodes off from the rest. An empty list heals the partition. */
+  /** Cuts these nodes off from the rest, which keep the lease. An empty list heals the partition. */
   isolate(ids: ReadonlyArray<string>): void {
     this.#isolated = new Set(ids)
     this.#gossip(ids.length === 0 ? 1 : 3000, ids.length === 0 ? 2000 : 8000)
