@@ -8,7 +8,7 @@ import type * as KvLink from "./protocol/KvLink.ts"
 import type * as Link from "./protocol/Link.ts"
 import type * as TaskLink from "./protocol/TaskLink.ts"
 import type * as Warm from "./protocol/Warm.ts"
-import type { UnsavedData } from "./UnsavedData.ts"
+import type { Search, UnsavedData } from "./UnsavedData.ts"
 
 /** `LinkServer` handles these methods, except that `Jobs` handles those for jobs, and `Kv` those for the store. */
 export interface ControlApi {
@@ -100,6 +100,7 @@ export interface GatewayApi {
   readonly prewarm: Notification<Link.Version>
   /** Lists the versions that are warm on this node. After `isLeaving`, the node accepts no more moves. */
   readonly warmSet: Request<{ readonly isLeaving: boolean }, ReadonlyArray<Warm.Version>>
+  readonly unsaved: Request<Search, ReadonlyArray<string>>
   /** The move continues even if the request is canceled. */
   readonly move: Request<Warm.Move, Warm.Outcome>
   /** The node is leaving: fail `/readyz`, close connections after their responses, and finish in-flight calls. */

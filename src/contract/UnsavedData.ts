@@ -8,6 +8,12 @@ export interface UnsavedData {
   readonly volumes: ReadonlyArray<string>
 }
 
+/** Asks a version's running instances for the paths of their data, apart from that in their volume or under `except`. */
+export interface Search {
+  readonly version: string
+  readonly except: ReadonlyArray<string>
+}
+
 const withoutSlash = (path: string): string => path.replace(/\/$/, "")
 
 /** Whether a path is one of the `declared` ones, or inside one. */

@@ -75,7 +75,7 @@ export const makeFinder: Effect.Effect<(bundle: Bundle) => Effect.Effect<Source>
         ...project !== undefined && { project },
         ...root !== undefined && { path: findPath(root, directory, name), ...yield* Cache.get(repositories, root) },
         ...typeof packageName === "string" &&
-          { package: shorten(packageName), packagePath: findPath(home, directory, name) },
+          { package: shorten(packageName) },
         checkout: hash("sha256", Fs.realpathSync(findHolder(home, directory, name))).slice(0, 16)
       }
     })

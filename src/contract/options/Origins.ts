@@ -18,9 +18,7 @@ export const Source = Schema.Struct({
   /** A hash of the absolute path of the directory that contains the function. Recorded only without a remote. */
   checkout: Schema.optionalKey(Text),
   /** The name in the nearest `package.json`. */
-  package: Schema.optionalKey(Text),
-  /** The directory in that package that contains the function. */
-  packagePath: Schema.optionalKey(Text)
+  package: Schema.optionalKey(Text)
 }).annotate({ identifier: "Source" })
 export type Source = typeof Source.Type
 

@@ -188,6 +188,11 @@ export interface Tasks {
   readonly overdue: number
 }
 
+export interface DataFilter {
+  readonly except?: ReadonlyArray<string>
+  readonly onlyDatabases?: boolean
+}
+
 export interface Instance {
   readonly id: string
   readonly version: string
@@ -211,8 +216,8 @@ export interface Instance {
   readonly unsaved?: Promise<ReadonlyArray<string>>
   /** The data that was lost when the instance exited. */
   readonly discarded?: ReadonlyArray<string> | undefined
-  /** Returns the paths of the databases that the app has written outside its volume. */
-  findDatabases?(): Promise<ReadonlyArray<string>>
+  /** Returns the paths of the data that the app has written outside its volume. */
+  findUnsaved?(filter: DataFilter): Promise<ReadonlyArray<string>>
   /** Has the app's files at the volume's paths copied there once it exits. Resolves after that, with any error. */
   bequeath?(volume: Mount): Promise<string | undefined>
   /** Recent event loop time per call, or 0 if unknown. */

@@ -88,6 +88,9 @@ const Jobs = Schema.Struct({
 
 export const normalizePath = (path: string): string => path.replace(/^(?:\.\/)+|\/+$/g, "")
 const Volumes = List(stored.volumes.schema.value).annotateKey({ normalize: normalizePath })
+const Disposable = List(stored.volumes.schema.value.check(
+  Schema.makeFilter((path: string) => path.includes("*") ? "expected a file or a directory, not a pattern" : undefined)
+)).annotateKey({ normalize: normalizePath })
 
 /** The fields that are stored as the option of the same name. `DeployOption.applyFlags` applies their flags, so they
  * need no code of their own. */
@@ -278,7 +281,7 @@ const Settings = Schema.Struct({
   }),
   private: field(List(Line), "Static files to [withhold](static-sites.md#public-files), as lines of `.gitignore`."),
   files: field(TextOrList, "[Paths or globs](deploying.md#adding-and-excluding-files) to deploy. `!` excludes files."),
-  disposable: field(Volumes, "The files and directories that the app [can lose](volumes.md#data-outside-a-volume)."),
+  disposable: field(Disposable, "The files and directories that the app [can lose](volumes.md#data-outside-a-volume)."),
   secrets: field(List(Text), "[Secrets](secrets.md#secrets) to expose, as `NAME` or `VARIABLE=@NAME`.", "secret"),
   kv: field(
     Schema.Union([List(BindingName), stored.kv.schema]),

@@ -114,7 +114,7 @@ const check = (source: Source, root: JsonText.Value, { known, allowsNull }: Rule
 
     const input = name === "env" && inner !== undefined
       ? toVariables(inner)
-      : name === "volumes"
+      : name === "volumes" || name === "disposable"
       ? [value].flat().map((path) => typeof path === "string" ? FunctionJson.normalizePath(path) : path)
       : value
     const result = Schema.decodeUnknownResult(schemas[name] ?? Schema.Never)(input, { onExcessProperty: "error" })

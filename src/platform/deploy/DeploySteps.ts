@@ -1,5 +1,5 @@
 /** The steps of a deploy, for the admin API and for programs that embed a node. The live version changes only in the
- * last step, but a failed deploy can leave a new volume and the effects of its release command. */
+ * last step, but a failed deploy can leave a new volume, which the live code then uses, and the effects of its release command. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Digest from "effect/crypto/Digest"
@@ -38,6 +38,7 @@ import * as OriginDeploy from "./OriginDeploy.ts"
 import * as RolloutDeploy from "./RolloutDeploy.ts"
 import * as StartupError from "./StartupError.ts"
 import * as TaskDeploy from "./TaskDeploy.ts"
+import * as UnsavedCheck from "./UnsavedCheck.ts"
 import * as UpdateRequest from "./UpdateRequest.ts"
 import * as VolumeDeploy from "./VolumeDeploy.ts"
 
@@ -224,6 +225,7 @@ const stage = Effect.fnUntraced(function*(
   const { grant, over } = request
   const goesLive = deployment.alias === Manifest.live
   const staged = yield* (yield* Catalog).stage({ ...deployment, bundle })
+  if ((goesLive || beginRollout) && request.isEmbedded !== true) yield* UnsavedCheck.check(placer, staged)
   yield* Effect.forEach(staged.changes ?? [], ProgressStream.step)
 
   const publish = Effect.fnUntraced(function*(started: Result["started"] | undefined) {

@@ -6,17 +6,15 @@ import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 
 type Version = Pick<Manifest.Manifest, "name" | "options">
 
-/** Two sources are the same only if they share a mark. One is enough, because a fork has another remote, a shallow clone
- * has no first commit, and an amended first commit has only its place on the disk. */
+/** Two sources are the same only if they share a mark, and have no two remotes. Projects from one template share their
+ * first commit and their package's name, and build machines reuse a path. */
 const isSame = (live: Source, next: Source): boolean => {
   const shares = (mark: keyof Source): boolean => live[mark] !== undefined && live[mark] === next[mark]
   const differs = (mark: keyof Source): boolean => live[mark] !== undefined && next[mark] !== undefined && !shares(mark)
   if (shares("project")) return true
+  if (differs("remote")) return false
   if (shares("remote") || shares("commit")) return live.path === next.path
-
-  // Build machines reuse a path, and templates a package name, so these marks count only if no other contradicts them.
-  if (differs("remote") || differs("package")) return false
-  return shares("checkout") || (shares("package") && !differs("commit") && live.packagePath === next.packagePath)
+  return shares("checkout") && !differs("package")
 }
 
 /** An environment may be a project of its own, with the same suffix as its functions. */
@@ -24,11 +22,12 @@ const isMember = (name: string, owner: ProjectNames.Owner, { project }: Source):
   project !== undefined &&
   (owner.name === project || (owner.name.startsWith(`${project}-`) && name.endsWith(owner.name.slice(project.length))))
 
-const describe = ({ package: name, packagePath, path, project, remote }: Source): string => {
-  const within = (directory = ""): string => directory === "" ? "" : `${directory}/ in `
+const describe = ({ package: name, path, project, remote }: Source): string => {
   if (project !== undefined) return `the project ${project}`
-  if (path !== undefined) return `${within(path)}the repository ${remote ?? "of an earlier deploy"}`
-  return name === undefined ? "another directory" : `${within(packagePath)}the package ${name}`
+  if (path !== undefined) {
+    return `${path === "" ? "" : `${path}/ in `}the repository ${remote ?? "of an earlier deploy"}`
+  }
+  return name === undefined ? "another directory" : `another directory, in the package ${name}`
 }
 
 /** Describes the source of the live version, if that is known and is not `next`. */

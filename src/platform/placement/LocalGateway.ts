@@ -10,6 +10,7 @@ import type { CallSample } from "../../contract/protocol/CallSample.ts"
 import type * as Link from "../../contract/protocol/Link.ts"
 import type * as Warm from "../../contract/protocol/Warm.ts"
 import { type Starter, type StartupChecks, unavailable } from "../../contract/StartupCheck.ts"
+import type * as UnsavedData from "../../contract/UnsavedData.ts"
 import type * as Channel from "../../os/Channel.ts"
 import { CatalogIndex } from "./CatalogIndex.ts"
 import { LocalTasks } from "./LocalTasks.ts"
@@ -90,6 +91,11 @@ export class Connection {
   /** Reads the statistics of the calls that entered the cluster through this node. Callers must apply a timeout. */
   totals(names: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<CallHistogram>> {
     return this.#request("totals", names, [])
+  }
+
+  /** Callers must apply a timeout. */
+  findUnsaved(search: UnsavedData.Search): Effect.Effect<ReadonlyArray<string>> {
+    return this.#request("unsaved", search, [])
   }
 
   /** The gateway limits how long a move takes. */

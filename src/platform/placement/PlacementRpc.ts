@@ -100,6 +100,11 @@ export class PlacementRpc extends RpcGroup.make(
   Rpc.make("PlacementDonate", { payload: { receiver: Schema.String, joinedMs: Schema.Finite }, success: Schema.Int }),
   /** Whether the node has extracted a bundle that has many files. */
   Rpc.make("PlacementHasFiles", { payload: { bundle: Schema.String }, success: Schema.Boolean }),
+  /** See `UnsavedData.Search`. */
+  Rpc.make("PlacementUnsaved", {
+    payload: { version: Schema.String, except: Schema.Array(Schema.String) },
+    success: Schema.Array(Schema.String)
+  }),
   /** Reports a function's tasks on the node. */
   Rpc.make("PlacementTasks", { payload: { name: Schema.String }, success: TaskStatus.Status }),
   Rpc.make("PlacementRestart", { payload: { name: Schema.String }, success: TaskStatus.Restarted }),
@@ -141,6 +146,7 @@ export const layer: Layer.Layer<
       PlacementReserve: ({ reserved }) => gateway.reserve(reserved),
       PlacementDonate: donate,
       PlacementHasFiles: ({ bundle }) => Effect.sync(() => assets.hasLarge(bundle)),
+      PlacementUnsaved: (search) => gateway.findUnsaved(search),
       PlacementTasks: ({ name }) => Effect.sync(() => gateway.tasks.status(name)),
       PlacementRestart: ({ name }) => gateway.tasks.restart(name),
       PlacementRun: ({ holder, ...run }) =>

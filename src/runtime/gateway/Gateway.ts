@@ -351,6 +351,11 @@ const makeHandlers = (
     reserve: (reserved) => capacity.reserve(reserved),
     prewarm: (manifest) => dispatcher.prewarm(manifest),
     warmSet: ({ isLeaving }, { end }) => void moves.list(isLeaving).then(end),
+    unsaved: ({ except, version }, { end }) => {
+      const slots = dispatcher.pools.get(version)?.slots ?? []
+      const searches = slots.map(async ({ instance }) => await instance.findUnsaved?.({ except }) ?? [])
+      void Promise.all(searches).then((found) => end(found.flat()))
+    },
     move: (move, { end }) => void moves.move(move).then(end),
     startupCheck: (request, reply) => void startupProbe.begin(request, reply),
     deliverJob: ({ attempt, job }, { end }) =>

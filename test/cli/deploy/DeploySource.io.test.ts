@@ -42,23 +42,29 @@ const deploy = async (root: string) => {
 it("tells unrelated directories apart, whichever marks they lack", async () => {
   const shallow = git(clone(repository(), "--depth=1"), "remote", "set-url", "origin", "https://git.test/billing")
   const both = write({ "package.json": { name: "p" }, "shop/fn/index.js": handler, "blog/fn/index.js": handler })
-  const roots = [shallow, repository(), git(write(), "init"), write(), write(), `${both}/shop`, `${both}/blog`]
+  const roots = [
+    shallow,
+    repository(),
+    git(write(), "init"),
+    write(),
+    write(),
+    write({ "package.json": { name: "p" } }),
+    `${both}/shop`,
+    `${both}/blog`
+  ]
   for (const root of roots) {
     const accepts = await deploy(root)
     expect(await Promise.all(roots.map(accepts)), root).toEqual(roots.map((each) => each === root))
   }
 })
 
-it("recognizes clones, and a moved checkout or package", async () => {
+it("recognizes clones, and a moved checkout", async () => {
   const origin = repository()
   const accepts = await deploy(origin)
   expect([await accepts(clone(origin)), await accepts(clone(origin, "--depth=1"))]).toEqual([true, true])
 
-  for (const root of [origin, write({ "package.json": { name: "p" } })]) {
-    const isSame = await deploy(root)
-    Fs.renameSync(root, `${root}-moved`)
-    expect(await isSame(`${root}-moved`)).toBe(true)
-  }
+  Fs.renameSync(origin, `${origin}-moved`)
+  expect(await accepts(`${origin}-moved`)).toBe(true)
 })
 
 it("recognizes a directory as it becomes a repository", async () => {

@@ -117,15 +117,14 @@ describe("a project's deploy", () => {
 
 it.each<[string, Source, Source, boolean]>([
   ["a shallow clone", { path: "", remote: "a", commit: "1" }, { path: "", remote: "a" }, true],
-  ["a fork", { path: "", remote: "a", commit: "1" }, { path: "", remote: "b", commit: "1" }, true],
   [
-    "a package's first shallow clone",
-    { path: "", commit: "1", package: "p" },
-    { path: "", remote: "a", package: "p" },
-    true
+    "a project from one template",
+    { path: "", remote: "a", commit: "1" },
+    { path: "", remote: "b", commit: "1" },
+    false
   ],
   ["a repository with nothing to compare", { path: "", commit: "1" }, { path: "", remote: "a" }, false],
-  ["an archive of the package", { path: "", remote: "a", package: "p" }, { package: "p" }, true],
+  ["a package of the same name", { path: "", remote: "a", package: "p" }, { package: "p" }, false],
   ["another repository", { path: "", commit: "1", package: "p" }, { path: "", commit: "2", package: "p" }, false],
   ["another directory of the repository", { path: "shop", remote: "a" }, { path: "blog", remote: "a" }, false],
   ["another package", { package: "p" }, { package: "q" }, false],

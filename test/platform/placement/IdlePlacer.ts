@@ -11,6 +11,7 @@ export const layer = (overrides: Partial<Placer["Service"]> = {}): Layer.Layer<P
     survey: Effect.succeed([]),
     spread: (starter) => starter,
     warnings: () => Effect.succeed([]),
+    findUnsaved: () => Effect.succeed([]),
     handOver: Effect.void,
     tasks: new LocalTasks(),
     peers: { others: () => Effect.succeed([]), restart: () => Effect.succeed({ instances: 0, processes: 0 }) },

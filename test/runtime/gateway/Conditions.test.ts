@@ -89,6 +89,24 @@ describe("A call to a warm peer", () => {
   })
 })
 
+describe("A call that a stale route sends to a cold peer", () => {
+  it.each(["GET", "POST"])("returns to a warm instance: %s", async (method) => {
+    await using nodes = await start(0)
+    const { clock, cluster: { routes } } = nodes
+    const cold = nodes.nodes[2] as Nodes.Node
+    const warm = routes.get(app.version) ?? new Map()
+    cold.control.check(app)
+    routes.set(app.version, new Map([[cold.id, cold.control.self.bootId]]))
+    const call = nodes.timed(nodes.second, "", { method })
+    await clock.advance(20)
+    routes.set(app.version, warm)
+
+    const { ms, text } = await call
+    assert.strictEqual(text, "n1-0")
+    assert.isBelow(ms, bootMs / 2)
+  })
+})
+
 describe("An app whose visitors use another node", () => {
   it("gets an instance there without delaying a call", async () => {
     await using nodes = await start(60)

@@ -3,7 +3,9 @@ import { describe, expect, it } from "@effect/vitest"
 import { Effect, Fiber, Layer, Schedule, Schema } from "effect"
 import { TestClock } from "effect/testing"
 import { Activity, DurableClock, DurableDeferred, Workflow, WorkflowEngine } from "effect/workflow"
+import { createHash } from "node:crypto"
 import { setImmediate } from "node:timers/promises"
+import { afterAll, beforeAll, vi } from "vitest"
 import * as Functions from "../../../src/sdk/Functions.ts"
 import * as TestFunctions from "../../../src/testing/TestFunctions.ts"
 import { Approval, approve, day, declare, isSupported, Recorder, statusOf } from "./World.ts"
@@ -267,11 +269,17 @@ const scenarios: Readonly<Record<string, Scenario>> = {
   }
 }
 
-/** An execution's ID is a digest, which takes a real turn of the event loop. */
+// An execution's ID is a digest. On the thread pool, it could take any number of turns of the event loop.
+beforeAll(() => {
+  vi.spyOn(crypto.subtle, "digest").mockImplementation(async (algorithm, data) => {
+    const hash = createHash(typeof algorithm === "string" ? algorithm : algorithm.name)
+    return new Uint8Array(hash.update(data as Uint8Array).digest()).buffer
+  })
+})
+afterAll(() => void vi.restoreAllMocks())
+
 const settleMemory = Effect.promise(async () => {
-  for (let turn = 0; turn < 20; turn++) {
-    await crypto.subtle.digest("SHA-256", new Uint8Array()).then(() => setImmediate())
-  }
+  for (let turn = 0; turn < 20; turn++) await setImmediate()
 })
 
 const engines = {

@@ -89,6 +89,7 @@ export class SimGateway {
       totals: (names, { end }) => end(this.#totals.read(names)),
       warmSet: (_, { end }) =>
         end(placement ? Array.from(this.#warm, ([version, name]) => warmOf({ name, version })) : []),
+      unsaved: (_, { end }) => end([]),
       view: () => this.#hasView = true,
       draining: () => this.#isDraining = true,
       catalog: (change) => this.#update(change),

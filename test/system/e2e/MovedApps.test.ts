@@ -43,6 +43,23 @@ describe("a Lambda handler", () => {
     }
   )
 
+  it.each(["times out", "is canceled"])("gives nobody the user of a call that %s", async (how) => {
+    const late = `let user
+    const sleep = (ms) => new Promise((resolve) => setTimeout(resolve, Number(ms)))
+    exports.handler = async ({ queryStringParameters: query }) => {
+      await sleep(query.before)
+      user = query.user
+      await sleep(query.after)
+      return { statusCode: 200, body: user }
+    }`
+    const name = how.replace(" ", "-")
+    await site.run("deploy", site.write(name, { "index.js": late }), "--timeout=4s", "--instances=1")
+    const isCanceled = how === "is canceled"
+    const url = `${site.cluster.node("n1").http}/function/${name}?user=a&before=${isCanceled ? 2000 : 5000}&after=0`
+    await fetch(url, { signal: AbortSignal.timeout(isCanceled ? 1000 : 10_000) }).catch(() => {})
+    expect(await text(`${name}?user=b&before=0&after=1500`)).toBe("b")
+  })
+
   it("shares an instance if it sets a concurrency", async () => {
     await site.run("deploy", site.write("shared", { "index.js": handler }), "--concurrency=8")
     expect(new Set((await callAll("shared")).map(({ user }) => user)).size).toBeLessThan(users.length)
@@ -94,6 +111,72 @@ describe("an app's data", () => {
 
     await site.run("deploy", site.write("eager", { "function.json": `{ "disposable": ["notes.db"] }` }), "--health=/")
     expect(await text("eager")).toBe("0,0")
+  })
+
+  it.each(["store.dat", "tmp/db.sqlite3"])("recognizes the database %s", async (path) => {
+    const code = `fs.mkdirSync("tmp", { recursive: true })
+    fs.writeFileSync("tmp/scratch", "text")
+    new (require("node:sqlite").DatabaseSync)("${path}").exec("create table notes (text)")
+    const handle = () => 1`
+    const { code: status, stderr } = await site.attempt(["deploy", site.write("unusual", server(code)), "--health=/"])
+    expect([status, stderr]).toEqual([1, expect.stringContaining("it keeps a database in")])
+  })
+
+  const files = (prelude = "") => ({
+    ...server(`${prelude}
+    const handle = (request) => {
+      const [action, path] = request.split("=")
+      if (action === "write") fs.mkdirSync(path.split("/")[0], { recursive: true }), fs.writeFileSync(path, "text")
+      if (action === "delete") fs.rmSync(path)
+      return fs.globSync("{data,uploads}/*").sort()
+    }`),
+    "data/seed": "text"
+  })
+
+  it("stops a deploy or an update that would discard it, until it is kept or given up", async () => {
+    const directory = site.write("busy", files())
+    await site.run("deploy", directory, "--health=/")
+    await site.run("env", "set", "busy", "A=1")
+    await call("busy/write=data/a")
+    await call("busy/write=uploads/b")
+    for (const command of [["env", "set", "busy", "A=2"], ["update", "busy", "--volume=data"]]) {
+      expect(await site.attempt(command)).toMatchObject({
+        code: 1,
+        stderr: expect.stringContaining("--volume uploads")
+      })
+    }
+    expect(await text("busy")).toBe("data/a,data/seed,uploads/b")
+
+    await site.run("deploy", site.write("busy", { "function.json": `{ "disposable": ["uploads/"] }` }), "--volume=data")
+    expect(await text("busy")).toBe("data/a,data/seed")
+  })
+
+  it("is given up by stopping the app", async () => {
+    await site.run("deploy", site.write("careless", files()), "--health=/")
+    await call("careless/write=uploads/b")
+    await site.run("stop", "careless")
+    await site.run("env", "set", "careless", "A=1")
+    await site.run("start", "careless")
+    expect(await text("careless")).toBe("data/seed")
+  })
+
+  it("stays in use, with its deletions, if the deploy that adds its volume fails", async () => {
+    await site.run("deploy", site.write("unlucky", files()), "--health=/")
+    await call("unlucky/write=data/a")
+    await call("unlucky/delete=data/seed")
+    const failing = ["deploy", site.write("unlucky", files("throw new Error()")), "--volume=data"]
+    expect((await site.attempt(failing)).code).toBe(1)
+    await site.run("deploy", site.write("unlucky", files("// fixed")))
+    expect(await text("unlucky")).toBe("data/a")
+  })
+
+  it("has a snapshot before the first release command", async () => {
+    await site.run("deploy", site.write("damaged", files()), "--health=/")
+    await call("damaged/write=data/a")
+    const migration = ["deploy", site.write("damaged", files("// 2")), "--volume=data", "--release=rm data/a && false"]
+    expect((await site.attempt(migration)).code).toBe(1)
+    await site.run("volume", "restore", "damaged")
+    expect(await text("damaged")).toBe("data/a,data/seed")
   })
 
   it("stops a deploy that contains a database, unless that is disposable", async () => {

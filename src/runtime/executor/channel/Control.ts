@@ -4,6 +4,7 @@
  * Messages from a worker must be validated, because user code can post to the worker's message port too. */
 import * as Path from "node:path"
 import type * as Executor from "../../../contract/protocol/Executor.ts"
+import type { DataFilter } from "../../../contract/protocol/Executor.ts"
 import type * as TaskLink from "../../../contract/protocol/TaskLink.ts"
 import type { Mount } from "../../../contract/protocol/Volume.ts"
 import type * as GroupControl from "./GroupControl.ts"
@@ -110,7 +111,7 @@ export type ToHost =
   | { readonly _tag: "Kill"; readonly id: number; readonly graceMs: number }
 
 export type DataQuestion =
-  | { readonly _tag: "FindDatabases" }
+  | { readonly _tag: "FindUnsaved"; readonly filter: DataFilter }
   /** Answered once the app has exited, and its files are in the volume. */
   | { readonly _tag: "Bequeath"; readonly volume: Mount }
 

@@ -85,8 +85,8 @@ export abstract class ExecutorInstance implements Executor.Instance {
     return this.worker.discarded
   }
 
-  async findDatabases(): Promise<ReadonlyArray<string>> {
-    return (await this.worker.host.ask(this.worker.id, { _tag: "FindDatabases" })).paths ?? []
+  async findUnsaved(filter: Executor.DataFilter): Promise<ReadonlyArray<string>> {
+    return (await this.worker.host.ask(this.worker.id, { _tag: "FindUnsaved", filter })).paths ?? []
   }
 
   async bequeath(volume: Mount): Promise<string | undefined> {

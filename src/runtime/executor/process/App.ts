@@ -107,7 +107,7 @@ export class App {
   }
 
   async answer(about: Control.DataQuestion): Promise<Control.DataAnswer> {
-    if (about._tag === "FindDatabases") return { paths: await this.#data?.findDatabases() ?? [] }
+    if (about._tag === "FindUnsaved") return { paths: await this.#data?.findUnsaved(about.filter) ?? [] }
     if (this.#stopping.signal.aborted) return {}
     return new Promise((resolve) => this.#bequest = { volume: about.volume, resolve })
   }

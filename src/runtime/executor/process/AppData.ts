@@ -3,6 +3,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import type { DataFilter } from "../../../contract/protocol/Executor.ts"
 import * as Volume from "../../../contract/protocol/Volume.ts"
 import * as UnsavedData from "../../../contract/UnsavedData.ts"
 import * as SystemError from "../../../os/SystemError.ts"
@@ -13,11 +14,13 @@ import * as LaunchFile from "./LaunchFile.ts"
 import { VolumeFile } from "./VolumeFile.ts"
 import * as VolumeUsers from "./VolumeUsers.ts"
 
-const disposable = /^(?:node_modules|site-packages|__pycache__|te?mp|caches?|logs?)$|\.(?:log|pid|lock|te?mp)\b|~$/
-/** Frameworks keep rendered pages beside their build, so only the databases there count. */
-const built = /(?:^|\/)\.(?:next|nuxt|output|svelte-kit|astro|vite|turbo|vercel|netlify)(?:\/|$)/
+const disposable = /^(?:node_modules|site-packages|__pycache__|caches?|logs?)$|\.(?:log|pid|lock|te?mp)\b|~$/
+/** Only databases count in a framework's build, in a temporary directory, and in the visible part of a sandbox's home,
+ * which is also its `/tmp`. */
+const scratch = /(?:^|\/)(?:te?mp|\.(?:next|nuxt|output|svelte-kit|astro|vite|turbo|vercel|netlify))(?:\/|$)|^~\/(?!\.)/
 const hiddenCaches = /^\.(?:git|venv|shoal-.*|.*cache)$/
 const database = /\.(?:db|sqlite3?|duckdb|rdb|ldb|nedb)$|(?:^|\/)(?:db|database|data)\.json$/
+const sqliteHeader = Buffer.from("SQLite format 3\0")
 const uploads = /^(?:.*?\/)??(?:uploads?|media|storage|\.?data|attachments)(?=\/)/
 const code = "**/*.{js,mjs,cjs,ts,py,php,rb,html,sql}"
 /** The hidden entries of a home directory that tools fill by themselves. */
@@ -47,12 +50,18 @@ export interface Options {
 
 type Environment = Readonly<Record<string, string | undefined>>
 
-/** In a sandbox, the home directory is also `/tmp`, so only its hidden entries count as data. */
-const isDisposable = (directory: string, name: string): boolean =>
-  homeCaches.test(name) ||
-  (directory === "~" ? !name.startsWith(".") : name === "~" || disposable.test(name) || hiddenCaches.test(name))
+const isDisposable = (name: string): boolean =>
+  name === "~" || homeCaches.test(name) || disposable.test(name) || hiddenCaches.test(name)
 
-/** Visits hidden directories last, so that they cannot use up the search's budget. Both lists may grow meanwhile. */
+/** The app may remove the file at any time, or replace it with a link or a pipe. */
+const isSqlite = async (path: string): Promise<boolean> => {
+  const { O_NOFOLLOW, O_NONBLOCK } = Fs.constants
+  await using file = await Fs.promises.open(path, O_NOFOLLOW | O_NONBLOCK).catch(() => undefined)
+  const read = await file?.read(Buffer.alloc(sqliteHeader.length)).catch(() => undefined)
+  return read?.buffer.equals(sqliteHeader) === true
+}
+
+/** Visits hidden and temporary directories last, so that they cannot use up the search's budget. Both lists may grow meanwhile. */
 function* inOrder(plain: ReadonlyArray<string>, postponed: ReadonlyArray<string>): Generator<string> {
   yield* plain
   yield* postponed
@@ -147,21 +156,19 @@ export class AppData {
     const { signal } = this.#closing
     this.#readyAt = Date.now()
     for (let pauseMs = minPauseMs; !signal.aborted; pauseMs = Math.min(maxPauseMs, 1.5 * pauseMs)) {
-      const paths = await this.#findUnsaved()
+      const paths = await this.findUnsaved()
       if (paths.length > 0 && !signal.aborted) return paths
       await sleep(pauseMs, undefined, { signal }).catch(() => {}) // It rejects at `close`.
     }
     return []
   }
 
-  /** Returns the paths that a volume needs in order to keep the databases that the app has written so far. */
-  findDatabases(): Promise<ReadonlyArray<string>> {
-    return this.#findUnsaved((file) => database.test(file))
-  }
-
   /** Copies the app's files to new paths of its volume. The app must have exited. */
   bequeath(volume: Volume.Mount): Promise<void> {
-    return Bequest.deliver(volume, (path) => this.#locate(path))
+    return Bequest.deliver(volume, {
+      locate: (path) => this.#locate(path),
+      deployed: this.#options.sandbox === undefined ? this.#deployed : undefined
+    })
   }
 
   /** Saves the volume's files, and returns the paths of the data that is lost. The app must have exited. */
@@ -169,7 +176,7 @@ export class AppData {
     this.#closing.abort()
     await Promise.all(this.#files.values().map((file) => file.close()))
     for (const untrack of this.#untrack.splice(0)) untrack()
-    return this.#findUnsaved((file) => Volume.toStored(bequeathed, file) === undefined)
+    return this.findUnsaved({ except: bequeathed.map(Volume.placeOf) })
   }
 
   /** Returns the place on the host of a directory of the app, or of its home if the path starts with `~`. */
@@ -179,28 +186,32 @@ export class AppData {
     return isHome && /^~(?:\/|$)/.test(path) ? Path.join(temporary, path.slice(1)) : Path.join(this.#cwd, path)
   }
 
-  async #findUnsaved(isWanted = (_file: string): boolean => true): Promise<ReadonlyArray<string>> {
+  /** Returns the paths that a volume needs in order to keep what the app has written so far. */
+  async findUnsaved({ except = [], onlyDatabases = false }: DataFilter = {}): Promise<ReadonlyArray<string>> {
     const found = new Set<string>()
     const directories = ["", "~"]
-    const hiddenDirectories: Array<string> = []
+    const postponed: Array<string> = []
+    const ignored = [...this.#disposable, ...except]
     let entries = 0
     const isDone = () => entries > maxEntries || found.size >= maxFound
-    for (const directory of inOrder(directories, hiddenDirectories)) {
+    for (const directory of inOrder(directories, postponed)) {
       await AppDirectory.pin(this.#locate(directory), async (pinned) => {
         // The app may remove its files at any time.
         for (const entry of await Fs.promises.readdir(pinned, { withFileTypes: true }).catch(() => [])) {
           const path = Path.join(directory, entry.name)
           if (isDone()) return
           entries++
-          if (isDisposable(directory, entry.name) || this.#files.get(path)?.isUnsaved === false) continue
+          if (isDisposable(entry.name) || this.#files.get(path)?.isUnsaved === false) continue
           const file = path.replace(/-(?:wal|shm|journal)$/, "")
-          if (UnsavedData.isDisposable(this.#disposable, file)) continue
-          if (entry.isDirectory()) (/(?:^|\/)\./.test(path) ? hiddenDirectories : directories).push(path)
-          if (!isWanted(file) || (built.test(path) && !database.test(file))) continue
+          if (UnsavedData.isDisposable(ignored, file)) continue
+          if (entry.isDirectory()) (/(?:^|\/)\./.test(path) || scratch.test(path) ? postponed : directories).push(path)
           if (!entry.isFile() || found.values().some((each) => each.endsWith("/") && path.startsWith(each))) continue
           const stats = await Fs.promises.lstat(Path.join(pinned, entry.name)).catch(() => undefined)
-          const since = database.test(file) || uploads.test(file) ? this.#startedAt : this.#readyAt
-          if (stats !== undefined && stats.mtimeMs >= since && stats.size > 0) found.add(await this.#keeperOf(file))
+          if (stats === undefined || stats.size === 0 || stats.mtimeMs < this.#startedAt) continue
+
+          const isDatabase = database.test(file) || await isSqlite(Path.join(pinned, Path.basename(file)))
+          const isData = !onlyDatabases && !scratch.test(path) && (uploads.test(file) || stats.mtimeMs >= this.#readyAt)
+          if (isDatabase || isData) found.add(await this.#keeperOf(file))
         }
       })
       if (isDone()) break

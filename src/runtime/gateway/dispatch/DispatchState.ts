@@ -4,7 +4,8 @@
  * goes to a peer from the route cache. If the cache has no usable peer, a lookup decides whether to forward the call,
  * start the version locally, or wait for another node to start it. A node without room offers the start to peers that
  * have some, and evicts an instance only if they all refuse. If it cannot evict one, it asks a peer to do so.
- * While the first local instance is starting, calls go to a warm peer as soon as there is one.
+ * While the first local instance is starting, calls go to a warm peer as soon as there is one. A forwarded call gets there
+ * by way of the node that sent it.
  * After a failed start, here or on a peer, the call fails only if no other node has a running instance.
  * A forwarded call is never forwarded again, so exceeding the hop limit indicates a bug.
  *
@@ -312,6 +313,10 @@ export const bypass = (
   const node = mayBypass ? routing.bypass?.(tried) : undefined
   return node === undefined ? undefined : offload(self, node)
 }
+
+/** Whether a peer's call that is waiting for a cold start should go back, because a warm instance can take it. */
+export const returns = (self: DispatchState, routing: RoutingView): boolean =>
+  !self.entry && !self.starts && routing.bypass?.([]) !== undefined
 
 /** Routes a client's call, preferring a local instance to a warm peer. */
 const place = (self: DispatchState, routing: RoutingView): Action => {

@@ -27,7 +27,8 @@ const explain = (
       }
       // A handler reports what it was waiting for.
       if (manifest.options?.runtime !== "process") return undefined
-      return `${status}: the app sent no response within ${timeoutMs} ms; raise --timeout` +
+      const orCold = node === undefined ? "" : `, or no instance was ready on ${node}`
+      return `${status}: the app sent no response within ${timeoutMs} ms${orCold}; raise --timeout` +
         (rules.streams === "all" ? ", and add --long-streams so that it still does not cut off long responses" : "")
     }
     case "too-long":

@@ -443,6 +443,13 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       this.queue.size > this.#countPendingCapacity()
   }
 
+  /** A serial handler runs on after its call has ended without a response, so its instance must get no other call. */
+  abandon(slot: Slot): void {
+    if (!this.#isSerial || !this.slots.includes(slot)) return
+    void this.retire(slot, "its call was abandoned")
+    this.#startForQueue(this.#owner.now())
+  }
+
   release(slot: Slot, now = this.#owner.now()): void {
     slot.inflight--
     slot.idleSince = now

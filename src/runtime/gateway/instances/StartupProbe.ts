@@ -125,7 +125,7 @@ export class StartupProbe {
   /** Explains why a new version must not go live although it runs. */
   async #findFlaw(instance: Executor.Instance, { options }: Link.Version): Promise<string | undefined> {
     if (instance.isExposed === true && this.#options.refusesExposed) return exposed
-    const paths = await instance.findDatabases?.() ?? []
+    const paths = await instance.findUnsaved?.({ onlyDatabases: true }) ?? []
     return paths.length === 0 ?
       undefined :
       `it keeps a database in ${paths.join(", ")}, which would be lost when the app stops. ` +
