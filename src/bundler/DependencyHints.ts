@@ -1,4 +1,5 @@
 /** Infers from an app's dependencies what it assumes about its host: one process that keeps running, and keeps its files. */
+import * as Path from "node:path"
 import * as Packages from "./Packages.ts"
 
 const socketServers = ["socket.io", "ws"]
@@ -13,6 +14,10 @@ const dependenciesOf = (folder: string): ReadonlyArray<string> =>
 /** Returns the scheduler that the project around `folder` depends on. */
 export const findScheduler = (folder: string): string | undefined =>
   dependenciesOf(folder).find((name) => schedulers.includes(name))
+
+/** Whether the start script of the project around `entry` names that file. */
+export const isStartedByScript = (entry: string): boolean =>
+  String(Packages.manifestOf(Packages.projectOf(Path.dirname(entry))).scripts?.["start"]).includes(Path.basename(entry))
 
 /** Returns the notices for an app that may run as several instances. */
 export const aboutScaling = (folder: string): ReadonlyArray<string> => {

@@ -196,17 +196,6 @@ const decorators: Plugin = {
   }
 }
 
-const wideCharacter = /[\u0100-\uffff]/g
-
-/** V8 keeps a bundle's source, at two bytes per character if even one is outside Latin-1. Effect's comments have a few. */
-const narrowComments: Plugin = {
-  name: "shoal-narrow-comments",
-  transform: {
-    filter: { id: /[\\/]node_modules[\\/]effect[\\/]dist[\\/].*\.js$/, code: /[^\t-\xff]/ },
-    handler: (source) => ({ code: source.replace(/^ +\* .*/gm, (line) => line.replace(wideCharacter, "-")), map: null })
-  }
-}
-
 const keepNames = { class: true, function: true }
 
 /** Shoal's library ships readable, which would add a third to the upload of a function that uses `shoal/kv`. Its stack
@@ -260,7 +249,6 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
       generated !== undefined && generatedModules(generated),
       externals(entry, external, unbundled),
       decorators,
-      narrowComments,
       compactLibrary,
       AssetLoader.plugin,
       aliases(resolver),
@@ -276,6 +264,8 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
       format: "esm",
       codeSplitting: false,
       keepNames: true,
+      // V8 keeps a bundle's source, at two bytes per character if even one is outside Latin-1, as in Effect's comments.
+      comments: { jsdoc: false },
       sourcemap: "hidden",
       sourcemapExcludeSources: true
     })

@@ -26,10 +26,14 @@ interface Source {
   readonly values: Readonly<Record<string, string | undefined>>
 }
 
-/** Lists the files that may hold local values, in order of precedence. They need not exist. */
-export const filesOf = ({ directory, settings: { foreignFiles = [] }, worker }: Bundle): ReadonlyArray<string> => {
+/** Lists the files that may hold local values, in order of precedence. They need not exist. As in a deploy, an
+ * environment does not get `.env`, which may be production's. */
+export const filesOf = (
+  { directory, options, settings: { foreignFiles = [] }, worker }: Bundle
+): ReadonlyArray<string> => {
   const folders = [".", directory, Project.locate(directory) ?? "."]
-  const dotenv = [".env.local", ".env"].flatMap((name) => folders.map((folder) => join(folder, name)))
+  const names = options.environment === undefined ? [".env.local", ".env"] : [".env.local"]
+  const dotenv = names.flatMap((name) => folders.map((folder) => join(folder, name)))
   const wrangler = join(directory, ".dev.vars")
   const all = worker === undefined ? [...dotenv, wrangler] : [wrangler, ...dotenv]
   return [...new Set(all.map((file) => resolvePath(file)))]
@@ -61,7 +65,7 @@ export const resolve = Effect.fnUntraced(function*(bundle: Bundle): Effect.fn.Re
   const withShell = [{ label: "the shell", values: (yield* Session).env }, ...files]
   const secret = Object.entries(references).map(([name, key]) => {
     const found = withShell.find(({ values }) => Object.hasOwn(values, key) && values[key])
-    return { name, key, value: found?.values[key], source: found?.label ?? null }
+    return { name: found === undefined ? key : name, key, value: found?.values[key], source: found?.label ?? null }
   })
 
   return {

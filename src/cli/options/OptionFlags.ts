@@ -21,7 +21,11 @@ export const limits = {
   ),
   concurrency: one("concurrency N", "Maximum concurrent calls per instance", "100, or 1000 while it mostly waits"),
   instances: one("instances N", "Maximum instances per node", "based on the CPU count"),
-  minInstances: one("min-instances N", "Number of instances to keep warm across the cluster", "0"),
+  minInstances: one(
+    "min-instances N",
+    "Number of instances to keep warm across the cluster",
+    "1 for a server with a start script, or else 0"
+  ),
   body: one("body SIZE", "Maximum request body size, such as 10MiB", "6MiB"),
   idle: one("idle DURATION", "Stop an instance after it has been idle this long", "5m")
 }

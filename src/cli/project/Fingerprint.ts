@@ -39,8 +39,9 @@ const pointsOutside = (project: string, file: string, options: JsonText.Value | 
     .some((target) => Path.relative(project, Path.resolve(base, String(target))).startsWith(".."))
 }
 
-/** Describes a settings file, and those that it extends. */
-const describeSettings = (project: string, file: string, depth = 0): string => {
+/** Describes a settings file, and those that it extends. Adds them all to `read`. */
+const describeSettings = (project: string, file: string, read: Set<string>, depth = 0): string => {
+  read.add(file)
   const text = Fs.readFileSync(file, "utf8")
   if (depth === 0 && !Path.basename(file).includes("sconfig")) return hash("sha256", text)
 
@@ -51,11 +52,14 @@ const describeSettings = (project: string, file: string, depth = 0): string => {
   const parents = [root.fields?.get("extends")?.value ?? []].flat().filter((name) => typeof name === "string").map((
     name
   ) => createRequire(file).resolve(name))
-  return [text, ...parents.map((parent) => describeSettings(project, parent, depth + 1))].join()
+  return [text, ...parents.map((parent) => describeSettings(project, parent, read, depth + 1))].join()
 }
 
 /** Describes the project's tree, the settings above it, and the names of the installed packages. */
-const describeLayout = (root: string): { readonly layout: string; readonly files: ReadonlyArray<string> } => {
+const describeLayout = (
+  root: string,
+  settings: Set<string>
+): { readonly layout: string; readonly files: ReadonlyArray<string> } => {
   const files: Array<string> = []
   const lines: Array<string> = []
   const visit = (directory: string, isAbove = false): void => {
@@ -74,7 +78,7 @@ const describeLayout = (root: string): { readonly layout: string; readonly files
         JSON.stringify([
           path,
           entry.isSymbolicLink() && Fs.readlinkSync(path),
-          isSettings && describeSettings(root, path)
+          isSettings && describeSettings(root, path, settings)
         ])
       )
       if (lines.length > maxPaths) throw new Error("the project is too large")
@@ -107,12 +111,12 @@ const memoize = (describe: (path: string) => string): (path: string) => string =
 
 /** `began` is the time before any bundling, by the clock that stamps files. */
 export const make = (root: string, began: number): Fingerprint => {
-  const { files, layout } = describeLayout(root)
+  const settings = new Set<string>()
+  const { files, layout } = describeLayout(root, settings)
   const tools = Path.join(cacheDirectory(), "tools")
   const packageOf = (path: string): string | undefined => {
     const installed = Packages.rootOf(path)
-    const isSettings = steersImports.test(Path.basename(path)) && isInside(Path.dirname(path), root)
-    if (installed === undefined && !isSettings && !isInside(root, path)) {
+    if (installed === undefined && !settings.has(path) && !isInside(root, path)) {
       throw new Error(`the layout does not cover ${path}`)
     }
     return installed

@@ -53,7 +53,11 @@ export const Limits = Schema.Struct(
     instances: field(instances, "Maximum instances per node.", "instances", { text: "based on the CPU count" }),
     bodyBytes: field(bodyBytes, "Maximum request body size.", "body", defaults.bodyBytes),
     idleMs: field(idleMs, "The idle time before an instance stops.", "idle", defaults.idleMs),
-    minInstances: field(minInstances, "Instances to keep warm across the cluster.", "minInstances", 0)
+    minInstances: field(
+      minInstances,
+      "Instances to keep warm across the cluster. The default is [1 for most servers](scaling.md#minimum-instances), or else 0.",
+      "minInstances"
+    )
   } satisfies Record<keyof Manifest.PartialLimits, Schema.Top>
 )
 

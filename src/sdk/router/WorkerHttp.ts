@@ -48,7 +48,7 @@ const withUtf8 = (headers: Headers): Headers => {
 }
 
 function clone(this: Request | Response): unknown {
-  return withCf(adapt(LenientFetch.copy(this)), this)
+  return withCf(adapt(LenientFetch.copy(this), this.constructor), this)
 }
 
 /** A request keeps the `cf` of its options, or of the request that it copies. */
@@ -59,30 +59,35 @@ const withCf = (message: object, ...sources: ReadonlyArray<unknown>): object => 
     : Object.defineProperty(message, "cf", { value: cf, configurable: true, writable: true })
 }
 
-const adapt = <A extends Request | Response>(message: A): A => {
+const adapt = <A extends Request | Response>(message: A, Class?: object): A => {
   withUtf8(message.headers)
+  if (Class !== undefined) {
+    Object.defineProperty(message, "constructor", { value: Class, configurable: true, writable: true })
+  }
   return Object.defineProperty(message, "clone", { value: clone, configurable: true, writable: true })
 }
 
 export const install = (): void => {
   const { fetch, Headers, Request, Response } = globalThis
-  const create = (response: Response, init: unknown): Response => {
+  const create = (response: Response, init: unknown, Class: object): Response => {
     if (Adapter.isObject(init) && (encoded.has(init) || Adapter.fieldOf(init, "encodeBody") === "manual")) {
       encoded.add(response)
     }
-    return adapt(response)
+    return adapt(response, Class)
   }
   const toJson = Response.json.bind(Response)
-  const json: Adapter.Method = (...values) => create(Reflect.apply(toJson, Response, convert(values)), values[1])
+  const json: Adapter.Method = (...values) =>
+    create(Reflect.apply(toJson, Response, convert(values)), values[1], WorkerResponse)
   globalThis.fetch = async (...values) => adapt(await Reflect.apply(fetch, globalThis, convert(values)))
   globalThis.Headers = new Proxy(Headers, {
     construct: (target, [init], self) => withUtf8(Reflect.construct(target, [convertHeaders(init)], self))
   })
   globalThis.Request = new Proxy(Request, {
-    construct: (target, values, self) => withCf(adapt(Reflect.construct(target, convert(values), self)), ...values)
+    construct: (target, values, self) =>
+      withCf(adapt(Reflect.construct(target, convert(values), self), self), ...values)
   })
-  globalThis.Response = new Proxy(Response, {
-    construct: (target, values, self) => create(Reflect.construct(target, convert(values), self), values[1]),
+  const WorkerResponse: typeof Response = globalThis.Response = new Proxy(Response, {
+    construct: (target, values, self) => create(Reflect.construct(target, convert(values), self), values[1], self),
     get: (target, name) => name === "json" ? json : Reflect.get(target, name)
   })
 }

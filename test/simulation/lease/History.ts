@@ -220,3 +220,4 @@ const play = Effect.fnUntraced(function*({ only, onTime, previous, seed, size: g
 /** Returns the first violation. */
 export const run = (options: Options): Promise<string | undefined> =>
   Effect.runPromise(play(options).pipe(Effect.scoped, Effect.provide(TestClock.layer())))
+    .catch((error: unknown) => `seed ${options.seed}: ${String(error)}`)

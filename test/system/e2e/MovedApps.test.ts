@@ -79,12 +79,22 @@ describe("a server", () => {
     expect((await site.attempt(["deploy", directory, "--single-instance"])).stderr).not.toContain("node-cron")
   })
 
+  it("keeps an instance if it is deployed by the file that its start script names", async () => {
+    const directory = site.write("by-file", server("const handle = () => 1"))
+    await site.run("deploy", `${directory}/server.js`, "--name=by-file", "--health=/")
+    expect(await minimumOf("by-file")).toBe(1)
+  })
+
   it("stops when it is idle if it asks to, also after the next deploy", async () => {
     const directory = site.write("resting", server("const handle = () => 1"))
     await site.run("deploy", directory, "--min-instances=0", "--health=/")
     await site.run("env", "set", "resting", "A=1")
     await site.run("deploy", site.write("resting", server("const handle = () => 2")))
     expect([await text("resting"), await minimumOf("resting")]).toEqual(["2", undefined])
+
+    await site.run("update", "resting", "--reset=minInstances")
+    await site.run("deploy", directory)
+    expect(await minimumOf("resting")).toBe(1)
   })
 })
 
