@@ -133,9 +133,10 @@ export class Departure {
     }).pipe(Effect.interruptible)
   }
 
-  /** Returns whether the member has loaded the copy. It gives up once the member leaves or makes no progress. */
+  /** Returns whether the member has loaded the copy. It gives up once the member leaves or makes no progress.
+   * A master that cannot recover sends no copy, so its successor takes that once it has the role. */
   private recruit(member: Run, held: Version.Version, deadline: number): Effect.Effect<boolean> {
-    const { holder } = this
+    const { holder, master } = this
     return Effect.gen(function*() {
       let progress = { at: holder.now(), count: -1 }
       let reportedAt = holder.now()
@@ -148,7 +149,7 @@ export class Departure {
         } else if (reply._tag !== "Silent" || !holder.actor.peek(Outlook.heirs).some(({ id }) => id === member.id)) {
           return false
         }
-        if (now - progress.at > patience.recruit || now > deadline) return false
+        if (now - progress.at > patience.recruit || now > deadline || master.obstacle !== undefined) return false
         if (now - reportedAt >= reportInterval) {
           reportedAt = now
           yield* Effect.annotateLogs(Effect.logInfo("waiting for a member to load the state"), {

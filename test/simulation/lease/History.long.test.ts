@@ -8,6 +8,14 @@ it.each([["crash", 3], ["handover", 2], ["deposed", 3], ["outdated", 3], ["", 4]
   async (scene, size) => expect(await History.run({ seed: 1, size, only: [scene] })).toBeUndefined()
 )
 
+it("lets a master stop while its side is waiting for the lease", async () => {
+  const stops: Array<number> = []
+  const onTime = (event: string, seconds: number) => void (event === "a member's stop" && stops.push(seconds))
+  const previous = await Releases.load(PreviousRelease.version)
+  expect(await History.run({ seed: 270_800_028, previous, onTime })).toBeUndefined()
+  expect(Math.max(...stops)).toBeLessThan(10)
+})
+
 it("repeats no ticket while members of the previous release are replaced", async () => {
   const previous = await Releases.load(PreviousRelease.version)
   expect(await History.run({ seed: 4, size: 3, only: ["crash"], previous })).toBeUndefined()

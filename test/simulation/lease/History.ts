@@ -67,7 +67,9 @@ const play = Effect.fnUntraced(function*({ only, onTime, previous, seed, size: g
     const hasHeir = [...running.keys()].some((other) => other !== name && !fresh.has(other))
     if (name === undefined || member === undefined || !hasHeir) return
     yield* log(`${how} ${name}`)
+    const began = yield* Clock.currentTimeMillis
     yield* Effect.orDie(member[how])
+    if (how === "stop") onTime?.("a member's stop", (yield* Clock.currentTimeMillis) / 1000 - began / 1000)
     for (const set of [running, paused, fresh]) set.delete(name)
   })
   const mend = Effect.gen(function*() {

@@ -17,6 +17,8 @@ export interface Settings {
   readonly nodes: number
   /** The balancer never notices that a node has stopped being ready. */
   readonly isBlind?: boolean
+  /** Replaces the calibrated rate. */
+  readonly perSecond?: number
 }
 
 export interface Played {
@@ -205,8 +207,8 @@ const restart = async (cluster: LocalCluster, balancer: Balancer, { name, signal
   return { exit: node.exit, inflight }
 }
 
-const play = async ({ isBlind = false, linger, nodes, signal }: Settings): Promise<Played> => {
-  const perSecond = Math.max(50, Math.min(500, Math.round(await control() / 10)))
+const play = async ({ isBlind = false, linger, nodes, signal, ...settings }: Settings): Promise<Played> => {
+  const perSecond = settings.perSecond ?? Math.max(50, Math.min(500, Math.round(await control() / 10)))
   const cluster = await LocalCluster.start(size, { args: ["--profile", "local", "--linger", linger] })
   const balancer = new Balancer(isBlind)
   let load: NodeJS.Timeout | undefined
