@@ -71,12 +71,13 @@ const mapComment = (file: string, mappings: string, inspectPort: number | undefi
 
 const transform = (file: string, source: string, inspectPort: number | undefined): string | undefined => {
   const lowered = Decorators.compile(file, source)
-  const { code, errors, map } = transformSync(file, lowered?.code ?? source, {
+  const { code, errors, map, warnings } = transformSync(file, lowered?.code ?? source, {
     sourcemap: true,
     tsconfig: true,
     ...(lowered === undefined ? {} : { inputMap: JSON.parse(lowered.map) })
   })
-  if (errors.length > 0) return undefined
+  const lacksSettings = /\.[cm]?tsx?$/.test(file) && warnings.some(({ code }) => code === "TSCONFIG_ERROR")
+  if (errors.length > 0 || lacksSettings) return undefined
   // When the compiler removes the last type import, it leaves `export {}` behind. Remove that too, or Node.js would
   // treat a CommonJS file as an ES module.
   const body = /\bmodule\.exports\b/.test(code) ? code.replace(/^export \{\};$/m, "") : code

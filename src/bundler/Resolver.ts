@@ -1,10 +1,12 @@
 /** Resolves imports as a bundler does, with the aliases that an editor would apply.
  *
- * Rolldown applies a `tsconfig.json` only to the files that it includes, and ignores `jsconfig.json`. The aliases of the
- * nearest such file are a fallback, so they never change an import that resolves without them. */
+ * A `tsconfig.json` applies to the files that it includes. For any other file, the aliases of the nearest `tsconfig.json`
+ * or `jsconfig.json` are a fallback, so they never change an import that resolves without them. */
 import * as Path from "node:path"
+import { stripVTControlCharacters } from "node:util"
 import { type ResolveOptions, ResolverFactory } from "rolldown/experimental"
-import { type BundleError, displayPath, fileError } from "./Diagnostic.ts"
+import { transformSync } from "rolldown/utils"
+import { type BundleError, fileError } from "./Diagnostic.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
 import * as Syntax from "./Syntax.ts"
@@ -23,15 +25,6 @@ const optionsOf = (condition: string): ResolveOptions => ({
   }
 })
 
-/** The resolver describes invalid JSON in Rust's debug format. The file may be one that the settings extend. */
-const invalidJson = /JSONError \{ path: "(.*?)", message: "(.*)", line: \d+/
-
-const explain = (file: string, error: string): string => {
-  const [, path, cause] = invalidJson.exec(error)?.map((text) => text.replace(/\\(["\\])/g, "$1")) ?? []
-  if (path === undefined) return `${error}. Correct it, or install the package that it extends`
-  return path === file ? `${cause}` : `${cause} of ${displayPath(path)}`
-}
-
 /** Whether a module tries to load a package that may be missing. A `target` of that name is often its configuration. */
 const isOptionalPackage = (importer: string, specifier: string, target: string): boolean =>
   Path.parse(target).name === specifier && FileTree.isFile(importer) &&
@@ -44,35 +37,55 @@ interface Settings {
 
 export class Resolver {
   readonly #options: ResolveOptions
-  readonly #usual: ResolverFactory
+  readonly #plain: ResolverFactory
+  readonly #strict: ResolverFactory
   /** The settings files in each directory, or else in its nearest ancestor that has any. */
   readonly #settings = new Map<string, ReadonlyArray<Settings>>()
 
   constructor(condition: "import" | "require") {
     this.#options = optionsOf(condition)
-    this.#usual = new ResolverFactory({ ...this.#options, tsconfig: "auto" })
+    this.#plain = new ResolverFactory(this.#options)
+    this.#strict = this.#plain.cloneWithOptions({ ...this.#options, tsconfig: "auto-strict" })
   }
 
   resolve(importer: string, specifier: string): string | undefined {
-    return this.#usual.resolveFileSync(importer, specifier).path ?? this.findAlias(importer, specifier)?.target
+    const usual = this.hasTsconfig(importer) ? this.#strict : this.#plain
+    return usual.resolveFileSync(importer, specifier).path ?? this.#findAlias(importer, specifier)
   }
 
-  /** Applies only the fallback, and returns the settings file that it used. */
-  findAlias(importer: string, specifier: string): { readonly target: string; readonly file: string } | undefined {
-    for (const { file, resolver } of this.#settingsOf(importer)) {
+  /** Whether the nearest settings are a `tsconfig.json`, rather than only a `jsconfig.json`. */
+  hasTsconfig(importer: string): boolean {
+    return this.#settingsOf(importer).some(({ file }) => Path.basename(file) === "tsconfig.json")
+  }
+
+  /** Returns the settings file whose aliases would change an import. */
+  findAliasing(importer: string, specifier: string): string | undefined {
+    return this.#settingsOf(importer).find(({ resolver }) => {
+      const { path } = resolver.resolveFileSync(importer, specifier)
+      return path !== undefined && path !== this.#plain.resolveFileSync(importer, specifier).path
+    })?.file
+  }
+
+  #findAlias(importer: string, specifier: string): string | undefined {
+    for (const { resolver } of this.#settingsOf(importer)) {
       const { path } = resolver.resolveFileSync(importer, specifier)
       if (path === undefined || /\.d\.[cm]?ts$/.test(path)) continue
-      return isOptionalPackage(importer, specifier, path) ? undefined : { target: path, file }
+      return isOptionalPackage(importer, specifier, path) ? undefined : path
     }
     return undefined
   }
 
-  /** Names a settings file that cannot be loaded. It makes a module's imports fail, although their targets exist. */
-  findProblem(importer: string, name: "tsconfig.json" | "jsconfig.json"): BundleError | undefined {
-    const settings = this.#settingsOf(importer).find(({ file }) => Path.basename(file) === name)
-    const { error } = settings?.resolver.resolveFileSync(settings.file, `./${name}`) ?? {}
-    if (settings === undefined || error === undefined) return undefined
-    return fileError(settings.file, `cannot be loaded: ${explain(settings.file, error)}`)
+  /** Names the nearest settings file if it, or one that it extends, cannot be loaded. Only the compiler tells. */
+  findProblem(importer: string): BundleError | undefined {
+    const [settings] = this.#settingsOf(importer)
+    if (settings === undefined) return undefined
+
+    const { errors, warnings } = transformSync(Path.join(settings.file, "../index.ts"), "", { tsconfig: true })
+    const [first] = [...errors, ...warnings].map(({ message }) => stripVTControlCharacters(message))
+    const cause = first && /^\[TSCONFIG_ERROR\] (.*)/.exec(first)?.[1]
+    return cause
+      ? fileError(settings.file, `cannot be used. ${cause}. Correct it, or install what it extends`)
+      : undefined
   }
 
   #settingsOf(importer: string): ReadonlyArray<Settings> {

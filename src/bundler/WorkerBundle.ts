@@ -129,29 +129,39 @@ const externals = (entry: string, external: ReadonlyArray<string>, unbundled: Ar
   }
 }
 
-/** Applies an editor's aliases to the imports that Rolldown cannot resolve. */
+/** Decides the imports that an alias could change, because Rolldown would always prefer the alias. */
 const aliases = (resolver: Resolver): Plugin => ({
   name: "shoal-aliases",
   resolveId: {
     filter: { id: /^[^./\\\0]/ },
-    async handler(specifier, importer, { kind }) {
-      const alias = importer === undefined ? undefined : resolver.findAlias(withoutQuery(importer), specifier)
-      if (alias === undefined || Packages.isInstalled(alias.target)) return null
-      const usual = await this.resolve(specifier, importer, { kind, skipSelf: true })
-      if (usual === null) this.addWatchFile(alias.file)
-      return usual ?? this.resolve(alias.target, importer, { kind, skipSelf: true })
+    handler(specifier, importer, { kind }) {
+      const from = withoutQuery(importer ?? "")
+      const settings = importer === undefined ? undefined : resolver.findAliasing(from, specifier)
+      if (settings === undefined) return null
+
+      this.addWatchFile(settings)
+      const target = resolver.resolve(from, specifier)
+      if (target !== undefined) return this.resolve(target, importer, { kind, skipSelf: true })
+      return Syntax.isGuarded(FileTree.read(from).toString(), from, specifier)
+        ? { id: specifier, external: true }
+        : null
     }
   }
 })
 
+/** Rolldown goes on without a base that it cannot load, although that may change how the code is compiled. */
+const checkBases = (files: Iterable<string>, resolver: Resolver): void => {
+  for (const file of files) {
+    const problem = resolver.hasTsconfig(file) ? resolver.findProblem(file) : undefined
+    if (problem !== undefined) throw problem
+  }
+}
+
 /** Puts a settings file that cannot be loaded before the imports that it makes fail. */
 const blameSettings = (error: BundleError, resolver: Resolver): BundleError => {
   const importers = error.problems.filter(isUnresolved).map(({ file }) => Path.resolve(file))
-  const problemsIn = (name: "tsconfig.json" | "jsconfig.json"): ReadonlyArray<Problem> | undefined =>
-    importers.values().map((file) => resolver.findProblem(file, name)).find((each) => each !== undefined)?.problems
-  // Every import fails with a broken tsconfig.json, but a jsconfig.json may be unrelated.
-  const problems = problemsIn("tsconfig.json") ?? [...problemsIn("jsconfig.json") ?? [], ...error.problems]
-  return new BundleError({ problems })
+  const blamed = importers.values().map((file) => resolver.findProblem(file)).find((each) => each !== undefined)
+  return new BundleError({ problems: [...blamed?.problems ?? [], ...error.problems] })
 }
 
 /** Rewrites each module's references to its own location as paths relative to the bundle. */
@@ -237,6 +247,7 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
   const { external = [], generated, keepsLocations } = options
   const { rolldown } = await import("rolldown")
   const unresolved: Array<Diagnostic> = []
+  let hasBrokenSettings = false
   const unbundled: Array<Unbundled> = []
   const resolver = new Resolver("import")
   const isOnDisk = (file: string): boolean => !file.startsWith("\0") && generated?.code.has(file) !== true
@@ -256,6 +267,7 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
     ],
     onLog: (_, log) => {
       if (log.code === "UNRESOLVED_IMPORT") unresolved.push(log)
+      if (log.code === "TSCONFIG_ERROR") hasBrokenSettings = true
     }
   })
   try {
@@ -273,6 +285,7 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
     if (extra.length > 0) {
       throw fileError(entry, `cannot be bundled into a single file because it also produces ${extra.join(", ")}`)
     }
+    if (hasBrokenSettings) checkBases(modulesOf(chunk).keys(), resolver)
     const problems = unresolved.filter((log) => !isOptional(log)).map((log) => fromDiagnostic(entry, log))
     if (problems.length > 0) throw new BundleError({ problems: problems.slice(0, maxProblems) })
     return {

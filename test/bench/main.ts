@@ -25,6 +25,7 @@ const basics: Dispatcher.Entries = {
   "handler-deploy": rows("HandlerDeploy", "Time and CPU time to deploy one handler"),
   handover: rows("Handover", "The delay that a handover adds to deploys"),
   idle: rows("Idle", "CPU usage of an idle cluster"),
+  "idle-member": rows("IdleMember", "CPU usage of idle library members, with and without a lease"),
   isolation: { ...rows("Isolation", "The cost of --isolation required"), needs: ["bwrap"] },
   "large-app": rows("LargeApp", "A redeploy and a cold start of an app with 30,000 files"),
   many: rows("Many", "Restarts and joins with a large catalog"),

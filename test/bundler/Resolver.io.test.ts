@@ -85,11 +85,11 @@ describe("the first error", () => {
     projects.write({ ...sources, "public/a.txt": "", "function.json": fields, ...files })
   const failures: ReadonlyArray<readonly [RegExp, Projects.Files]> = [
     [/tsconfig.*@missing\/base/, { ...broken, "index.ts": importing("./src/a") }],
-    [/jsconfig\.json cannot be loaded: key must be a string at line 1 column 3(?:;|$)/m, {
+    [/jsconfig\.json': key must be a string at line 1 column 3/, {
       "jsconfig.json": "{ oops",
       "index.ts": importing("@/a")
     }],
-    [/jsconfig\.json cannot be loaded: invalid type: string "a", .* column \d+ of \S*base\.json(?:;|$)/m, {
+    [/jsconfig\.json cannot be used\. .*base\.json': invalid type: string "a"/, {
       "jsconfig.json": { extends: "./base.json" },
       "base.json": { compilerOptions: { paths: "a" } },
       "index.ts": importing("@/a")

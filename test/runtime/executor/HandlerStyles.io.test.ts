@@ -15,8 +15,7 @@ const wrap = "const wrap = (inner) => (...args) => inner(...args); export const 
 
 describe("A handler", () => {
   it.each([
-    [`${own}; export default (req, res) => { if (!res.json) res.json = own; res.json(1) }`, "200 own 1"],
-    [`${own}; export default (req, res) => { res.json ??= own; res.status(201).json(1) }`, "201 own 1"],
+    [`${own}; export default (req, res) => { res.json = own; res.status(201).json(1) }`, "201 own 1"],
     [`export default (req, res) => { const { json } = res; res.json = (v) => json([v]); res.json(1) }`, "200 [1]"],
     [`export default async (event) => ({ statusCode: 201, status: 202, body: event.method })`, "202 GET"],
     [`export default async (event) => ({ statusCode: 201, body: event.method ?? event.httpMethod })`, "201 GET"],

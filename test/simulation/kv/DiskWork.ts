@@ -19,6 +19,7 @@ export const meter = (database: DatabaseSync, work: Work): DatabaseSync => {
     const count = readsAll.test(sql) ? database.prepare("SELECT count(*) AS n FROM rows") : undefined
     const charge = (rows: number) => work.rows += Math.max(1, rows, Number(count?.get()?.["n"] ?? 0))
     return {
+      setReturnArrays: (isEnabled: boolean) => statement.setReturnArrays(isEnabled),
       get: (...values: Array<SQLInputValue>) => {
         const row = statement.get(...values)
         charge(Number(row?.["counted"] ?? 1))
@@ -51,7 +52,9 @@ export const meter = (database: DatabaseSync, work: Work): DatabaseSync => {
 
   return {
     prepare,
-
+    get isTransaction() {
+      return database.isTransaction
+    },
     exec: (sql: string) => database.exec(sql)
   } as DatabaseSync
 }

@@ -34,7 +34,7 @@ const started = Effect.gen(function*() {
 const privateRegistry = Effect.gen(function*() {
   const root = yield* Packed.folder
   const origin = yield* TlsServer.make((_, response) => response.end("{\"versions\":{}}"))
-  const source = yield* Sources.of("npm:shoal", root, { environment: { HOME: root } })
+  const source = yield* Sources.of("npm:shoal", root, { environment: { HOME: root, npm_config_prefix: root } })
   const list = (...lines: ReadonlyArray<string>) => {
     Fs.writeFileSync(Path.join(root, ".npmrc"), [`registry=${origin}`, ...lines].join("\n"))
     return Effect.map(source.newest("1.0.0"), Sources.versionIn)
