@@ -167,8 +167,8 @@ time.sleep(60)`
     ["is also mapped", "m = mmap.mmap(fd, 60_000_000); m[::4096]"],
     ["is open twice and mostly a hole", "os.dup(fd); os.ftruncate(fd, 10**9)"]
   ])("counts a memory file once if it %s", async (_, statement) => {
-    const program = `import mmap, os, time
-fd = os.memfd_create('data')
+    const program = `import ctypes, mmap, os, time
+fd = ctypes.CDLL(None).memfd_create(b'data', 0)
 for _ in range(60): os.write(fd, bytes(1_000_000))
 ${statement}
 print(os.getpid(), flush=True)
