@@ -1,5 +1,5 @@
 /** An idle member of `IdleMember.ts`: `node IdleMemberMain.ts INDEX_FILE USE NAME [SEED]`. Prints its address. */
-import { Context, Effect, Layer, Logger, Schema } from "effect"
+import { Console, Context, Effect, Layer, Logger, Schema } from "effect"
 import process from "node:process"
 import type * as Shoal from "../../src/index.ts"
 
@@ -19,6 +19,6 @@ const layer = use === "state"
 
 await Effect.gen(function*() {
   const { address } = yield* (yield* Membership.Membership).self
-  console.log(`${address.host}:${address.port}`)
+  yield* Console.log(`${address.host}:${address.port}`)
   return yield* Effect.never
 }).pipe(Effect.provide(Layer.provide(Layer.orDie(layer), Logger.layer([]))), Effect.runPromise)

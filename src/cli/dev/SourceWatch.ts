@@ -46,7 +46,7 @@ const statFile = (file: string): Promise<{ readonly mark: string; readonly isAbs
   )
 
 const scan = (paths: ReadonlyArray<string>): Effect.Effect<Snapshot> =>
-  Effect.map(Effect.promise(() => Promise.all(paths.map(statFile))), (found) => ({
+  Effect.map(Effect.forEach(paths, (path) => Effect.promise(() => statFile(path)), { concurrency: 64 }), (found) => ({
     marks: found.map(({ mark }) => mark),
     absent: new Set(paths.filter((_, at) => found[at]?.isAbsent === true))
   }))

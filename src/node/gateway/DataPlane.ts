@@ -90,6 +90,7 @@ export const make = Effect.fnUntraced(function*(options: {
           self: { id: config.name, bootId, label: config.label },
           spares: config.spares,
           compileCache: `${config.dataDir}/compile-cache`,
+          unsavedDirectory: `${config.dataDir}/unsaved`,
           clients: {
             keepAliveMs: config.keepAliveMs,
             fastHttp: config.fastHttp,

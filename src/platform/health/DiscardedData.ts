@@ -1,5 +1,5 @@
 /** Reports that an app has data outside its volume, until a volume holds it, the app is removed, or a day passes.
- * It is a failure while that version is live, and a warning if a deploy has discarded the data. */
+ * It is a failure while that version is live, and a warning once another version has replaced it. */
 import * as Effect from "effect/Effect"
 import * as FiberMap from "effect/FiberMap"
 import * as Schedule from "effect/Schedule"
@@ -31,11 +31,14 @@ export const make = (findLive: (name: string) => Effect.Effect<Manifest.Manifest
           findLive(name),
           (live) => live === undefined ? isLost : isKept(live) || (!isWarning && isReplaced(live))
         )
-        const fate = isLost ? "was lost when its instance stopped" : "will be lost when its instance stops"
+        const fate = isLost
+          ? `was set aside in unsaved/${name} in this node's data directory when its instance stopped`
+          : "will be gone from the app when its instance stops"
         const report = Problems.report(key, {
           check: "volumes",
           message: `${name} wrote to ${paths.join(", ")}, and the data ${fate}`,
-          remedy: UnsavedData.advise(data, name),
+          remedy: UnsavedData.advise(data, name) +
+            (isLost ? ` To restore a copy, then run \`shoal volume import ${name} DIRECTORY\`.` : ""),
           isWarning,
           logAs: ["an app writes data outside a volume"]
         })

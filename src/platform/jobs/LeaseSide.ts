@@ -28,22 +28,23 @@ const makeAnswer = Effect.gen(function*() {
   const scope = yield* Effect.scope
   const internals = yield* ClusterManager.use(ManagerInternals.find)
   // A test double has no members to ask.
-  if (internals === undefined) return Effect.succeed<Answer>("held")
+  if (internals === undefined) return { answer: Effect.succeed<Answer>("held") }
 
   const lease = yield* Effect.cached(Scope.provide(MasterLease.get(internals.actor), scope))
-  return Effect.map(
+  const answer = Effect.map(
     Effect.uninterruptible(lease),
     ({ term, wait }): Answer => term() !== undefined ? "held" : wait() === undefined ? "pending" : "blocked"
   )
+  return { answer }
 })
 
-export const layerRpc = LeaseSideRpc.toLayer(Effect.map(makeAnswer, (answer) => ({ JobLease: () => answer })))
+export const layerRpc = LeaseSideRpc.toLayer(Effect.map(makeAnswer, ({ answer }) => ({ JobLease: () => answer })))
 
-/** Creates the question. Its answer is false if the master cannot be reached. */
+/** `hasLease` is false if the master cannot be reached. */
 export const make = Effect.gen(function*() {
   const cluster = yield* ClusterManager
   const { call } = yield* PeerClient.make(LeaseSideRpc)
-  const answer = yield* makeAnswer
+  const { answer } = yield* makeAnswer
 
   const ask = Effect.flatMap(cluster.view, (view): Effect.Effect<Answer> => {
     const master = ClusterView.master(view)
@@ -52,9 +53,10 @@ export const make = Effect.gen(function*() {
     if (!FeatureLevel.supports(master.meta, FeatureLevel.v10)) return Effect.succeed("held")
     return Effect.orElseSucceed(call({ id: master.id, within: "1 second" }, (_) => _.JobLease({})), () => "pending")
   })
-  return ask.pipe(
+  const hasLease = ask.pipe(
     Effect.repeat({ schedule: Schedule.spaced(pollInterval), while: (answer) => answer === "pending" }),
     Effect.map((answer) => answer === "held"),
     Effect.timeoutOrElse({ duration: patience, orElse: () => Effect.succeed(false) })
   )
+  return { hasLease }
 })

@@ -33,6 +33,8 @@ export interface Settings extends Pick<Gateway.Options, "http" | "public" | "has
   readonly spares: number | undefined
   /** The directory for the compiled code of large bundles. */
   readonly compileCache?: string | undefined
+  /** The directory for the data that apps leave outside their volumes. */
+  readonly unsavedDirectory?: string | undefined
   /** Secret cluster keys, primary first. Undefined in an unencrypted cluster. */
   readonly keys: ReadonlyArray<KeyCopy> | undefined
   /** The keys that decrypt secrets in `shoal dev`, where there are no cluster keys. */
@@ -153,6 +155,7 @@ class ThreadServer {
     try {
       this.#executor ??= this.#makeExecutor(spares)
       if (rest.compileCache !== undefined) this.#executor.useCompileCache(rest.compileCache)
+      this.#executor.unsavedDirectory = rest.unsavedDirectory
       if (telemetry !== undefined) this.#telemetry = await this.#export(telemetry)
       this.#gateway = await Gateway.makeGateway({
         http,

@@ -1,6 +1,8 @@
 /** Apps that rely on their original host: on one call per instance, on a process that keeps running, or on its files. */
 import { afterAll, beforeAll, describe, expect, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
 import { promisify } from "node:util"
 import * as Scripts from "../../../src/contract/Scripts.ts"
 import { bundled } from "../../tools/Command.ts"
@@ -159,6 +161,21 @@ describe("an app's data", () => {
 
     await site.run("deploy", site.write("busy", { "function.json": `{ "disposable": ["uploads/"] }` }), "--volume=data")
     expect(await text("busy")).toBe("data/a,data/seed")
+  })
+
+  it("is set aside by a restart, from where a volume can import it", async () => {
+    await site.run("deploy", site.write("rescued", files()), "--health=/")
+    await call("rescued/write=uploads/b")
+    await site.run("restart", "rescued")
+    const { dataDir } = site.cluster.node("n1")
+    await expect.poll(async () => (await site.attempt(["doctor"])).stdout, { timeout: 30_000 }).toContain(
+      "unsaved/rescued"
+    )
+
+    const [copy = ""] = Fs.globSync(Path.join(dataDir, "unsaved/rescued/*"))
+    await site.run("update", "rescued", "--volume=uploads")
+    await site.run("volume", "import", "rescued", copy)
+    expect(await text("rescued")).toBe("data/seed,uploads/b")
   })
 
   it("is given up by stopping the app", async () => {

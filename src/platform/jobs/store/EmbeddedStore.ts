@@ -160,7 +160,7 @@ export const make = Effect.fnUntraced(function*(
     claims.wake(queue)
     announce(queue)
   }
-  const parts = { disk, health, peers, ready, roster, onWaiting, hasMandate: yield* Mandate.make(peers) }
+  const parts = { disk, health, peers, ready, roster, onWaiting, ...yield* Mandate.make(peers) }
   const replicator = yield* Replicator.make({ ...parts, onDamage })
   const repair = Repair.make({ ...parts, replicator, damaged, stalls: yield* Stalls.make })
   const claims = yield* Claims.make({ ...parts, replicator })

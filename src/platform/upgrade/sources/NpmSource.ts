@@ -48,7 +48,7 @@ const loadConfig = (environment: NpmConfig.Environment): Effect.Effect<NpmConfig
       variable("userconfig") ?? Path.join(home, ".npmrc"),
       variable("globalconfig") ?? Path.join(prefix, "etc/npmrc")
     ]
-    const config = NpmConfig.read(await Promise.all(files.map(readText)), environment)
+    const config = NpmConfig.read(await Array.fromAsync(files, readText), environment)
     const cafile = config["cafile"]?.replace(/^~(?=\/)/, () => home)
     return cafile === undefined ? config : { ...config, ca: await readText(cafile) }
   })

@@ -46,6 +46,8 @@ export interface AppSpec {
   readonly graceMs: number
   /** How long a Worker on workerd may take to finish its `waitUntil` tasks, before its grace period. */
   readonly tasksMs?: number | undefined
+  /** Where to set aside the data that the app has outside its volume when it exits. */
+  readonly unsavedDirectory?: string | undefined
   readonly volume?: Mount | undefined
 }
 

@@ -115,6 +115,8 @@ export class ExecutorPool implements Executor.Executor {
   readonly #queue: StartQueue
   readonly #quarantine: Quarantine
   readonly #cpu: CpuWatch
+  /** See `Control.AppSpec`. */
+  unsavedDirectory: string | undefined
   #compileCache: CompileCache | undefined
   #groups: Groups | undefined
   /** The number of starts that have no worker yet. */
@@ -434,7 +436,15 @@ export class ExecutorPool implements Executor.Executor {
 
   #spawnApp(spec: Executor.StartSpec, env: Control.AppSpec["env"] = {}): Promise<ExecutorWorker> {
     const { graceMs, startupMs: listenMs } = this.#timesOf(spec)
-    const app = { ...Control.originOf(spec), env, variables: spec.env, listenMs, graceMs, tasksMs: tasksMsOf(spec) }
+    const app = {
+      ...Control.originOf(spec),
+      env,
+      variables: spec.env,
+      listenMs,
+      graceMs,
+      tasksMs: tasksMsOf(spec),
+      unsavedDirectory: this.unsavedDirectory
+    }
     return this.#hosts.supervise().spawnWorker(spec.limits.memoryMb, { nice: this.#settings.nice, isWarm: false }, app)
   }
 

@@ -128,11 +128,23 @@ export class App {
     await this.#options.sandbox?.kill()
     const unsaved = await this.#data?.close(this.#bequest?.volume.paths) ?? []
     const discarded = this.#isReady ? unsaved : []
-    if (discarded.length > 0) this.#warn(`the data in ${discarded.join(", ")} was discarded`)
+    if (discarded.length > 0) await this.#rescue(discarded)
     send({ _tag: "Exit", id, ...exit, discarded })
     this.#server?.close()
     Ports.release(this.#port)
     if (this.#root !== undefined && await this.#bequeath()) await directories.release(this.#root)
+  }
+
+  async #rescue(paths: ReadonlyArray<string>): Promise<void> {
+    const { name, unsavedDirectory: root } = this.#options
+    const lost = `the data in ${paths.join(", ")} was discarded`
+    if (root === undefined) return this.#warn(lost)
+
+    await this.#data?.rescue(root, name, paths).then(
+      () =>
+        this.#warn(`the next instance lacks the data in ${paths.join(", ")}, which is now in ${Path.join(root, name)}`),
+      (cause: unknown) => this.#warn(`${lost}: ${String(cause)}`)
+    )
   }
 
   /** Returns false if the app's directory has the only copy of its data. */

@@ -11,6 +11,7 @@ import * as AppDirectory from "./AppDirectory.ts"
 import * as Bequest from "./Bequest.ts"
 import * as CommandLine from "./CommandLine.ts"
 import * as LaunchFile from "./LaunchFile.ts"
+import * as Rescue from "./Rescue.ts"
 import { VolumeFile } from "./VolumeFile.ts"
 import * as VolumeUsers from "./VolumeUsers.ts"
 
@@ -29,7 +30,7 @@ const homeCaches =
 /** Programs keep their data in directories of their own under these. */
 const homeParents = /^~(?:\/\.config|\/\.local(?:\/(?:share|state))?)?$/
 const maxEntries = 20_000
-const maxFound = 5
+const maxFound = 16
 const minPauseMs = 500
 const maxPauseMs = 30_000
 
@@ -169,6 +170,11 @@ export class AppData {
       locate: (path) => this.#locate(path),
       deployed: this.#options.sandbox === undefined ? this.#deployed : undefined
     })
+  }
+
+  /** Copies paths of the app to a new directory under `root`. The app must have exited. */
+  rescue(root: string, name: string, paths: ReadonlyArray<string>): Promise<void> {
+    return Rescue.save({ root, name, paths, locate: (path) => this.#locate(path) })
   }
 
   /** Saves the volume's files, and returns the paths of the data that is lost. The app must have exited. */

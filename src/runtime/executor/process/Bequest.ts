@@ -8,7 +8,7 @@ const remove = (path: string): Promise<void> => Fs.promises.rm(path, { recursive
 
 /** Copies over the deployed files instead of replacing them, because a sandbox's directory has only the app's changes.
  * Any other directory began as a copy of `deployed`, so the app has deleted what it lacks. */
-const copy = async (from: string, to: string, deployed: string | undefined): Promise<void> => {
+export const copy = async (from: string, to: string, deployed: string | undefined): Promise<void> => {
   const stats = await Fs.promises.lstat(from)
   if (stats.isDirectory()) {
     if (Fs.statSync(to, { throwIfNoEntry: false })?.isDirectory() === false) await remove(to)
