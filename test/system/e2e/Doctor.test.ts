@@ -80,7 +80,7 @@ describe("shoal doctor", () => {
     const { code, stderr, stdout } = await shoal(["doctor", "--server", cluster.node("n1").http])
     assert.deepStrictEqual([code, stderr], [0, ""], stdout)
     assert.match(stdout, /^ok +members +2 nodes, n1 is master$/m)
-    assert.match(stdout, /\nno checks failed on n1, n2\n$/)
+    assert.match(stdout, /\nall checks passed on n1, n2\n$/)
     assert.notInclude(cluster.node("n2").stderr, "refused")
   })
 

@@ -197,6 +197,15 @@ describe("an app's data", () => {
     expect(await text("unlucky")).toBe("data/a")
   })
 
+  it("is left behind by a deploy that detaches the volume and returns to the first version", async () => {
+    const directory = site.write("detached", files())
+    await site.run("deploy", directory, "--health=/")
+    await call("detached/write=data/a")
+    await site.run("deploy", directory, "--volume=data")
+    await site.run("deploy", directory, "--detach-volume=data")
+    expect(await text("detached")).toBe("data/seed")
+  })
+
   it("has a snapshot before the first release command", async () => {
     await site.run("deploy", site.write("damaged", files()), "--health=/")
     await call("damaged/write=data/a")

@@ -31,7 +31,7 @@ interface State {
   last: Promise<unknown>
   releases: number
   cutover?: Cutover | undefined
-  /** The version whose files have filled new paths. It uses them from then on, so that a failed deploy loses nothing. */
+  /** The version whose files have filled new paths. It uses them until another version is live. */
   donor?: { readonly version: string; readonly paths: ReadonlyArray<string> } | undefined
 }
 
@@ -69,7 +69,7 @@ export class VolumeGate {
   /** Whether a version must not run now, because another one is live or is being deployed. */
   isDisplaced(manifest: Link.Version): boolean {
     if (!Versions.isExclusive(manifest) && !this.isDonor(manifest)) return false
-    const live = this.#lifecycle.functions.entries.get(manifest.name)?.live?.version
+    const live = this.#liveOf(manifest.name)
     const checked = this.#poolsOf(manifest.name)
       .filter((pool) => pool.manifest.version !== live && pool.isHeld(this.#options.now()))
     return manifest.version === live
@@ -90,6 +90,9 @@ export class VolumeGate {
     start: (volume: Volume.Mount | undefined) => Promise<A>
   ): Promise<A> {
     const { limits: { timeoutMs }, name } = manifest
+    const known = this.#states.get(name)
+    // A donor that has been replaced comes back only by detaching the paths.
+    if (known?.donor !== undefined && known.donor.version !== this.#liveOf(name)) known.donor = undefined
     if (this.#pathsOf(manifest).length === 0) return start(undefined)
     const state = this.#stateOf(name)
     const { releases } = state
@@ -148,6 +151,10 @@ export class VolumeGate {
       await this.#stop(name, () => true, false)
       state.donor = undefined
     })
+  }
+
+  #liveOf(name: string): string | undefined {
+    return this.#lifecycle.functions.entries.get(name)?.live?.version
   }
 
   #pathsOf({ name, options, version }: Link.Version): ReadonlyArray<string> {

@@ -29,7 +29,7 @@ const start = (volume?: Volume.Mount, deployed: Record<string, string> = {}) => 
   const [root, source, warnings] = [makeFolder(), makeFolder(), new Array<string>()]
   Project.write(root, { [Launch.fileName]: "{}" })
   Project.write(source, deployed)
-  const sandbox = { temporary: Path.join(root, "tmp"), link: () => {} }
+  const sandbox = { temporary: Path.join(root, ".shoal-home"), link: () => {} }
   const data = new AppData({ root, source, volume, sandbox, warn: (text) => warnings.push(text) })
   const at = (path: string): string => Path.join(root, path)
   /** Sets the time, because a file system's clock lags by a few milliseconds. */
@@ -129,10 +129,12 @@ describe("data outside a volume", () => {
     [".state/cms.sqlite", ".state/"],
     ["var/.state/db/cms.db-wal", "var/.state/db/"],
     [".app.db", ".app.db"],
+    ["tmp/db.sqlite3", "tmp/"],
+    [".shoal-home/shop/app.db", "~/shop/"],
     [".workflow-data/runs/1.json", ".workflow-data/"],
-    ["tmp/.notes/.index/notes.db", "~/.notes/"],
-    ["tmp/.notes/notes.db", "~/.notes/"],
-    ["tmp/.local/share/notes/a", "~/.local/share/notes/"]
+    [".shoal-home/.notes/.index/notes.db", "~/.notes/"],
+    [".shoal-home/.notes/notes.db", "~/.notes/"],
+    [".shoal-home/.local/share/notes/a", "~/.local/share/notes/"]
   ])("is found while the app runs: %s", async (file, path) => {
     const { data, write } = start(undefined, {
       "src/routes/index.js": "",
@@ -150,7 +152,14 @@ describe("data outside a volume", () => {
     Project.write(at("dist"), { "manifest.json": "{}" })
     await sleep(20)
     const unsaved = data.awaitUnsaved()
-    for (const file of ["error.log", "app.log.1", "server.pid", "tmp/a.db", "tmp/.cache/a.db"]) write(file)
+    for (const file of [
+      "error.log",
+      "app.log.1",
+      "server.pid",
+      "tmp/a.txt",
+      ".shoal-home/a.txt",
+      ".shoal-home/.cache/a.db"
+    ]) write(file)
     for (const file of [".next/a.html", ".next/static/media/a.png", ".mypy_cache/cache.db"]) write(file)
     expect([await data.close(), await unsaved]).toEqual([[], []])
   })
