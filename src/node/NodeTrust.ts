@@ -36,12 +36,13 @@ const problems = {
   waiting: {
     check: "members",
     message: "has not reached any of its former peers since it started, so missed schedules and old jobs are on hold",
-    remedy: "Start the other nodes or repair the network. The node continues alone five minutes after it started."
+    remedy: "Start the other nodes or repair the network. If they are gone for good, run `shoal forget NAME` for each."
   },
   isolated: {
     check: "members",
     message: "has not reached any of its former peers since it started, and is using data that may be out of date",
-    remedy: "Start the other nodes or repair the network. If they are gone for good, restart this node.",
+    remedy:
+      "Start the other nodes or repair the network. If they are gone for good, forget them and restart this node.",
     isWarning: true
   }
 }

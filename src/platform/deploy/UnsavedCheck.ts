@@ -27,11 +27,10 @@ export const check = Effect.fnUntraced(function*(placer: Placer["Service"], { di
   const used = live.options.volumes ?? []
   const detached = stored.filter((path) => !used.includes(path))
   const remedy = paths.some((path) => Volume.toStored(detached, path) !== undefined)
-    ? "Its volume has older files there, which a deploy never replaces. To keep the newer ones, delete the volume with " +
-      `\`shoal volume remove ${name}\`, and deploy with --volume.`
+    ? "Its volume has older files there, which only `shoal volume import` replaces."
     : UnsavedData.advise({ paths, volumes: used })
   return yield* badRequest(
     `nothing was changed, because replacing ${name} would discard what it wrote to ${paths.join(", ")}. ${remedy} ` +
-      `To give the data up this once, run \`shoal stop ${name}\` first, and \`shoal start ${name}\` afterward`
+      `To set the data aside on its node instead, run \`shoal stop ${name}\` first, and \`shoal start ${name}\` afterward`
   )
 })

@@ -178,7 +178,7 @@ describe("an app's data", () => {
     expect(await text("rescued")).toBe("data/seed,uploads/b")
   })
 
-  it("is given up by stopping the app", async () => {
+  it("does not hold up an update of a stopped app", async () => {
     await site.run("deploy", site.write("careless", files()), "--health=/")
     await call("careless/write=uploads/b")
     await site.run("stop", "careless")

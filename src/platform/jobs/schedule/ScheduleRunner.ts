@@ -23,6 +23,7 @@ import * as ManagerInternals from "../../../library/cluster/ManagerInternals.ts"
 import * as Trust from "../../../library/cluster/Trust.ts"
 import { Catalog } from "../../catalog/Catalog.ts"
 import { CatalogNode } from "../../catalog/CatalogNode.ts"
+import * as CatalogPeers from "../../catalog/CatalogPeers.ts"
 import * as CatalogState from "../../catalog/CatalogState.ts"
 import type { LocalGateway } from "../../placement/LocalGateway.ts"
 import { Jobs } from "../Jobs.ts"
@@ -240,17 +241,15 @@ const watchLease = Effect.gen(function*() {
   })
 })
 
-/** Runs the schedules whenever this node is the master, can trust its catalog, and holds the lease. A node that has
- * restarted and concluded that it is the only one left has nobody to ask for that. */
+/** Runs the schedules whenever this node is the master, can trust its catalog, and holds the lease. */
 export const run: Effect.Effect<void, never, Services> = Effect.gen(function*() {
   const { views } = yield* ClusterManager
   const { changes } = yield* Trust.Trust
   yield* Stream.zipLatestAll(views, changes, yield* watchLease).pipe(
-    Stream.map(([{ reign, role }, standing, hasLease]) =>
-      role === "master" && TrustGate.runsSchedules(standing) && (hasLease || standing === "isolated")
-        ? reign :
-        undefined
-    ),
+    Stream.map(([view, standing, hasLease]) => {
+      const mayAct = hasLease || TrustGate.isAlone(standing, CatalogPeers.absent(view).length > 0)
+      return view.role === "master" && TrustGate.runsSchedules(standing) && mayAct ? view.reign : undefined
+    }),
     Stream.changesWith((a, b) => a === undefined || b === undefined ? a === b : Reign.equals(a, b)),
     Stream.switchMap((reign) => reign === undefined ? Stream.empty : Stream.fromEffect(lead(reign))),
     Stream.runDrain

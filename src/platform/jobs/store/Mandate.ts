@@ -3,6 +3,7 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import { monotonicMillis } from "../../../library/actor/MonotonicClock.ts"
 import { Trust } from "../../../library/cluster/Trust.ts"
+import * as TrustGate from "../TrustGate.ts"
 import type { JobPeers } from "./JobPeers.ts"
 
 /** After a partition, a node may reach the master before it hears of the holders that have taken over its jobs. */
@@ -15,8 +16,7 @@ export const make = Effect.fnUntraced(function*(peers: JobPeers) {
   let validFrom = -Infinity
 
   const hasMandate: Effect.Effect<boolean> = Effect.gen(function*() {
-    // A node that has restarted and concluded that it is the only one left has nobody to ask.
-    if ((yield* standing) === "isolated") return true
+    if (TrustGate.isAlone(yield* standing, yield* peers.hasAbsent)) return true
 
     const hasLease = yield* peers.hasLease
     const now = monotonicMillis(clock)

@@ -15,7 +15,8 @@ import * as Rescue from "./Rescue.ts"
 import { VolumeFile } from "./VolumeFile.ts"
 import * as VolumeUsers from "./VolumeUsers.ts"
 
-const disposable = /^(?:node_modules|site-packages|__pycache__|caches?|logs?)$|\.(?:log|pid|lock|te?mp)\b|~$/
+const disposable =
+  /^(?:node_modules|site-packages|__pycache__|caches?|logs?)$|\.(?:log|pid|lock|te?mp)(?:$|\.gz$|\b.*\d)|~$/
 /** Only databases count in a framework's build, in a temporary directory, and in the visible part of a sandbox's home,
  * which is also its `/tmp`. */
 const scratch = /(?:^|\/)(?:te?mp|\.(?:next|nuxt|output|svelte-kit|astro|vite|turbo|vercel|netlify))(?:\/|$)|^~\/(?!\.)/

@@ -104,7 +104,7 @@ export class VolumeGate {
     const isAlone = kind === "release" && (this.locations.get(name)?.stopsForRelease ?? Versions.isExclusive(manifest))
     const started = this.#inTurn(state, async () => {
       if (isAlone) await this.#cutOver(manifest, () => true)
-      if (kind === "instance" && Versions.isExclusive(manifest)) {
+      if (kind === "instance" && (Versions.isExclusive(manifest) || this.isDonor(manifest))) {
         if (this.isDisplaced(manifest)) throw refuse(`another version of ${name} is using the volume`)
         for (const pool of this.#poolsOf(name)) if (pool.manifest.version !== manifest.version) pool.endCheck()
         await this.#cutOver(manifest, (user) => "isIdle" in user, () => this.isDisplaced(manifest))

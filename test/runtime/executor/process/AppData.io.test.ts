@@ -129,6 +129,7 @@ describe("data outside a volume", () => {
     [".state/cms.sqlite", ".state/"],
     ["var/.state/db/cms.db-wal", "var/.state/db/"],
     [".app.db", ".app.db"],
+    ["docs/server.log.pdf", "docs/"],
     ["tmp/db.sqlite3", "tmp/"],
     [".shoal-home/shop/app.db", "~/shop/"],
     [".workflow-data/runs/1.json", ".workflow-data/"],
