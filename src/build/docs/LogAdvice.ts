@@ -178,6 +178,10 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "Check the named node. The backup or export continues as long as another node has the snapshot."
     ],
     [
+      "cannot attach a new volume to the live version",
+      "The app's files are in the volume. Run `shoal update NAME --volume PATH` before the node restarts."
+    ],
+    [
       "could not hand over a volume's snapshots",
       "Keep this node's disk until `shoal volume snapshot NAME` succeeds without a warning."
     ],

@@ -173,9 +173,9 @@ const play = Effect.fnUntraced(function*({ only, onTime, previous, seed, size: g
       }
     }),
     deposed: () => Effect.andThen(split([oldest() ?? ""]), wait(14_000)),
-    /** Members crash one at a time, until only two are left. */
+    /** Members crash one at a time, until only two are left. Only a leader changes the voters, so each crash waits for one. */
     decline: Effect.fnUntraced(function*() {
-      for (const name of names.slice(2)) yield* Effect.andThen(end("kill", name), wait(4000))
+      for (const name of names.slice(2)) yield* Effect.all([end("kill", name), awaitProgress(15_000), wait(4000)])
       yield* requireProgress("a decline", { gossip: 15_000, master: 3500, value: 3700, map: 5000 })
     }),
     /** The others go on without one member, and then all restart. */
