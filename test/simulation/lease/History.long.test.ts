@@ -12,7 +12,7 @@ it("lets a master stop while its side is waiting for the lease", async () => {
   const stops: Array<number> = []
   const onTime = (event: string, seconds: number) => void (event === "a member's stop" && stops.push(seconds))
   const previous = await Releases.load(PreviousRelease.version)
-  expect(await History.run({ seed: 270_800_028, previous, onTime })).toBeUndefined()
+  expect(await History.run({ seed: 270_800_028, only: [""], previous, onTime })).toBeUndefined()
   expect(Math.max(...stops)).toBeLessThan(10)
 })
 

@@ -178,6 +178,11 @@ const play = Effect.fnUntraced(function*({ only, onTime, previous, seed, size: g
       for (const name of names.slice(2)) yield* Effect.all([end("kill", name), awaitProgress(15_000), wait(4000)])
       yield* requireProgress("a decline", { gossip: 15_000, master: 3500, value: 3700, map: 5000 })
     }),
+    /** A seed restarts where it cannot reach the others. */
+    stranded: Effect.fnUntraced(function*() {
+      const name = pick(names.slice(1, 3)) ?? ""
+      yield* Effect.all([split([name]), end("kill", name), start(name), wait(14_000)])
+    }),
     /** The others go on without one member, and then all restart. */
     outdated: Effect.fnUntraced(function*() {
       const [alone = "", ...others] = names.toSorted(() => random() - 0.5)

@@ -43,6 +43,7 @@ export const all: ReadonlyArray<Mutant> = [
     ["membership/lease/Candidacy", "known = this.#retireGone(known, census)", "known = known"],
     ["membership/lease/Quorum", `_tag === "left" || `, ""]
   ),
+  mutant("founds-at-once", "stranded", 3, "fence", ["membership/lease/Quorum", "return mayFound && ", "return "]),
   mutant("answers-before-copying", "deposed", 3, "once", [
     "replicated/Master",
     "holder.settings.isLeased ? this.onceCopied(result) : result",
