@@ -32,7 +32,7 @@ it("shows an upgrade's nodes, traffic share and steps, and accepts operator comm
   await save(page, "found")
   await page.click("Apply")
   await page.shows("Shoal 1.2.0 → 1.3.0")
-  await page.shows(/upgrading from 0\.2\.0 to 0\.3\.0/)
+  await page.shows(/upgrading from 1\.2\.0 to 1\.3\.0/)
   node.change(() => ({ launches: [{ ...launch, state: "asked" }] }))
   await page.shows("n4.b")
   node.joins("n4.b", "1.3.0")
@@ -44,9 +44,9 @@ it("shows an upgrade's nodes, traffic share and steps, and accepts operator comm
     steps: [...steps, { at: MemoryUpgrades.start + 70_000, text: "n4.b is ready and gets 10% of calls" }]
   }))
   await page.shows(
-    /0\.3\.0 receives 10% of calls\.[^]*0\.3\.0: 0 of 30 calls failed, 0\.2\.0: 9 of 900 calls failed/
+    /1\.3\.0 receives 10% of calls\.[^]*1\.3\.0: 0 of 30 calls failed, 1\.2\.0: 9 of 900 calls failed/
   )
-  await page.shows(/0\.2\.0 5 nodes[^]*0\.3\.0 one node/)
+  await page.shows(/1\.2\.0 5 nodes[^]*1\.3\.0 one node/)
   await page.shows("n5.b could not replace n5: <b>no</b> space")
   await save(page, "canary")
   await page.look({ width: 390, height: 844, phone: true })
