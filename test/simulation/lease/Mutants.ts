@@ -44,6 +44,14 @@ export const all: ReadonlyArray<Mutant> = [
     ["membership/lease/Quorum", `_tag === "left" || `, ""]
   ),
   mutant("founds-at-once", "stranded", 3, "fence", ["membership/lease/Quorum", "return mayFound && ", "return "]),
+  mutant(
+    "no-recovery-after-lease",
+    "",
+    4,
+    "once",
+    ["replicated/Recovery", "let replies = yield* this.askAll", "let replies = isContinued ? [] : yield* this.askAll"],
+    ["replicated/Recovery", `term?.basis === "founded") return true`, `term?.basis !== "restarted") return true`]
+  ),
   mutant("answers-before-copying", "deposed", 3, "once", [
     "replicated/Master",
     "holder.settings.isLeased ? this.onceCopied(result) : result",

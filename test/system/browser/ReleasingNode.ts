@@ -32,7 +32,7 @@ const ranking: Schemas.Ranking = {
 export const start = async () => {
   const { change, upgrades } = MemoryUpgrades.make()
   let members = ["n1", "n2", "n3", "n4", "n5"].map((id, at) =>
-    member(id, "0.2.0", at === 0 ? "master" : at < 3 ? "replica" : "worker")
+    member(id, "1.2.0", at === 0 ? "master" : at < 3 ? "replica" : "worker")
   )
   const status: Schemas.Status = {
     self: "n1",
