@@ -149,7 +149,7 @@ const aliases = (resolver: Resolver): Plugin => ({
   }
 })
 
-/** Rolldown goes on without a base that it cannot load, although that may change how the code is compiled. */
+/** Rolldown ignores a base config that it cannot load, even though it may change how the code is compiled. */
 const checkBases = (files: Iterable<string>, resolver: Resolver): void => {
   for (const file of files) {
     const problem = resolver.hasTsconfig(file) ? resolver.findProblem(file) : undefined

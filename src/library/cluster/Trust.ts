@@ -7,7 +7,7 @@ import * as Stream from "effect/Stream"
 /** - `current`: the node has synced with a peer since it started, or had no live peers when it last ran.
  * - `starting`: the node had peers, and is still looking for them. This lasts for at most ten seconds.
  * - `waiting`: the node has not reached a peer. It serves calls and runs recent jobs, but does not catch up on schedules.
- * - `isolated`: the node has waited for five minutes, and goes on with whatever needs no majority.
+ * - `isolated`: the node has waited for five minutes, and resumes any work that needs no majority.
  * - `rejected`: its peers reject its cluster key. It runs no jobs or schedules. This can follow any other standing. */
 export type Standing = "current" | "starting" | "waiting" | "isolated" | "rejected"
 

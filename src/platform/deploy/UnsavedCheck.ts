@@ -10,7 +10,7 @@ import { Catalog, type Staged } from "../catalog/Catalog.ts"
 import type { Placer } from "../placement/Placer.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
 
-/** Nobody expects the files of a preview, or those of `shoal dev`, to last. */
+/** Files in previews and in `shoal dev` are temporary. */
 const isTemporary = (live: Manifest.Manifest): boolean => DevMode.isOn || Copy.of(live)?.isEnvironment === false
 
 export const check = Effect.fnUntraced(function*(placer: Placer["Service"], { disposable = [], manifest }: Staged) {

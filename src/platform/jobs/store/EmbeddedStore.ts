@@ -1,7 +1,7 @@
 /** The default job store, which replicates jobs across the nodes' own disks.
  *
  * The node that accepts a job owns it, and copies it to `min(N, 3)` disks before acknowledging it. If the owner fails,
- * the next node that holds a copy takes over. During a partition, only the side with the master's lease goes on with
+ * the next node that holds a copy takes over. During a partition, only the side with the master's lease runs
  * the jobs that both sides hold. An attempt that was running at the time may repeat, but no job is lost. */
 import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"

@@ -25,7 +25,7 @@ const prune = async (root: string): Promise<void> => {
 }
 
 interface Request {
-  /** The directory for every function's copies. */
+  /** The parent directory, with a subdirectory for each function. */
   readonly root: string
   readonly name: string
   readonly paths: ReadonlyArray<string>
