@@ -18,13 +18,37 @@ export interface Source {
   readonly awaitChange: (request: Request, done: (result: Result) => void) => () => void
   /** Returns a signal that aborts at the end of the call that is running, if any. */
   readonly callSignal?: (() => AbortSignal | undefined) | undefined
+  /** Absent outside an instance. */
+  readonly quota?: Quota | undefined
   /** Marks the caller as waiting, until the returned function is called. */
   readonly beginWait?: (() => () => void) | undefined
 }
 
 type Listener = (result: Result) => void
 
-const maxWatchers = 100_000
+/** A watcher takes about 2 KiB of memory with its loop, or 7 KiB as an Effect `Stream`. */
+const watchersPerMb = 100
+
+/** Counts the watchers of an instance's bindings, and refuses more than its memory can hold. */
+export class Quota {
+  readonly #limit: number
+  #used = 0
+
+  constructor(memoryMb: number) {
+    this.#limit = memoryMb * watchersPerMb
+  }
+
+  take(): void {
+    if (this.#used >= this.#limit) {
+      throw new KvError("overloaded", `the instance has ${this.#limit} watchers: end some, or raise --memory`)
+    }
+    this.#used++
+  }
+
+  release(): void {
+    this.#used--
+  }
+}
 
 /** The watchers of one key. */
 class Feed {
@@ -203,17 +227,15 @@ const toOptions = ([format, ...rest]: ReadonlyArray<unknown>): Options =>
 
 export const make = (source: Source): Namespace.Transactional["watch"] => {
   const feeds = new Map<string, Feed>()
-  let watchers = 0
 
   const subscribe = (key: string, listener: Listener): () => void => {
-    if (watchers >= maxWatchers) throw new KvError("overloaded", `the instance has ${maxWatchers} watches: end some`)
+    source.quota?.take()
 
     const feed = feeds.get(key) ?? new Feed(source, key)
     feeds.set(key, feed)
-    watchers++
     feed.add(listener)
     return () => {
-      watchers--
+      source.quota?.release()
       feed.remove(listener)
       if (feed.isEmpty) feeds.delete(key)
     }

@@ -34,14 +34,18 @@ export const provide = (env: Control.StartHead["env"], bindings: Readonly<Record
 export const callSignal = (): AbortSignal | undefined => LogCapture.currentCall.getStore()?.lifetime
 
 /** Call it in the function's scope, before its code loads. */
-export const open = async ({ env }: Control.StartHead): Promise<void> => {
+export const open = async ({ env, memoryMb }: Control.StartHead): Promise<void> => {
   // A module that loaded in a member's scope would belong to that member.
-  const [NodeBinding, { Client, makeShared }, { WatchClient }] = await FunctionScope.run(undefined, () =>
-    Promise.all([
-      import("../../../sdk/kv/NodeBinding.ts"),
-      import("../../../sdk/kv/Client.ts"),
-      import("../../../sdk/kv/WatchClient.ts")
-    ]))
+  const [NodeBinding, { Client, makeShared }, { Quota }, { WatchClient }] = await FunctionScope.run(
+    undefined,
+    () =>
+      Promise.all([
+        import("../../../sdk/kv/NodeBinding.ts"),
+        import("../../../sdk/kv/Client.ts"),
+        import("../../../sdk/kv/Watch.ts"),
+        import("../../../sdk/kv/WatchClient.ts")
+      ])
+  )
 
   const scope = FunctionScope.current()
   if (scope !== undefined) shared ??= FunctionScope.run(undefined, makeShared)
@@ -52,8 +56,9 @@ export const open = async ({ env }: Control.StartHead): Promise<void> => {
   for (const each of [client, watches]) scope?.resources.addClient(each)
 
   const names = env[bindingsVariable]?.split(",") ?? []
+  const quota = new Quota(memoryMb)
   const make = (name: string) =>
-    NodeBinding.make(name, { run: client.run, awaitChange: watches.sourceOf(name), callSignal })
+    NodeBinding.make(name, { run: client.run, awaitChange: watches.sourceOf(name), callSignal, quota })
   const bindings = Object.fromEntries(names.map((name) => [name, make(name)]))
   Object.assign(own(), { token, run: client.run })
   provide(env, bindings)
