@@ -53,6 +53,11 @@ export interface Job {
   readonly request: string
 }
 
+export interface Cancellation extends Omit<Job, "request"> {
+  /** Whether a function sent it, rather than the holder of a token. */
+  readonly isFromInstance: boolean
+}
+
 export interface Offer extends Job {
   readonly delayMs?: number | undefined
   /** True if the same ID may be offered again, in which case it replaces only a dead or cancelled job. */

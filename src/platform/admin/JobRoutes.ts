@@ -11,6 +11,7 @@ import * as JobSchemas from "../api/JobSchemas.ts"
 import * as JobView from "../api/JobView.ts"
 import * as Job from "../jobs/store/Job.ts"
 import type { JobStore, JobStoreError } from "../jobs/store/JobStore.ts"
+import * as WorkflowJobs from "../jobs/store/WorkflowJobs.ts"
 
 type Store = JobStore["Service"]
 type JobRequest = RouteRequest<"jobs.get">
@@ -47,6 +48,7 @@ const parseFilter = Effect.fnUntraced(function*({ query }: RouteRequest<"jobs.li
   }
   return {
     limit,
+    hidesWorkflows: true,
     queue: query.get("function") ?? undefined,
     states: states.length === 0 ? undefined : states,
     ...(held !== null && { held: held === "true" }),
@@ -55,7 +57,18 @@ const parseFilter = Effect.fnUntraced(function*({ query }: RouteRequest<"jobs.li
 })
 
 const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "cancel", request: JobRequest) {
-  const { id } = yield* find(store, request)
+  const found = yield* find(store, request)
+  const { id, queue } = found
+  // Releasing a held job lets its execution continue, and a dead one no longer moves its execution.
+  const isAllowed = found.state === "dead" || (found.held === true && action === "retry")
+  if (WorkflowJobs.isOne(found) && !isAllowed) {
+    const remedy = found.held === true ? "release it, which is safe" : `see \`shoal workflows list ${queue}\``
+    return yield* AdminError.of(
+      "job-state",
+      `cannot ${action} job ${id} because it belongs to a workflow execution; ${remedy}`
+    )
+  }
+
   const { changed, job } = yield* orNoJob(id, store[action](id))
   if (changed) return JobView.summarize(job)
   return yield* AdminError.of("job-state", `cannot ${action} job ${job.id} because its state is "${job.state}"`)

@@ -18,6 +18,7 @@ import * as JobMetrics from "./JobMetrics.ts"
 import * as JobPermits from "./JobPermits.ts"
 import type * as JobRunner from "./JobRunner.ts"
 import { JobStore, type JobStoreError } from "./store/JobStore.ts"
+import * as WorkflowJobs from "./store/WorkflowJobs.ts"
 
 export interface NewJob {
   /** Becomes the job's call ID, so it is limited to 128 characters that are safe in logs and URLs. */
@@ -53,10 +54,14 @@ const inspect = (store: JobStore["Service"], id: string): Effect.Effect<JobLink.
 
 const cancel = Effect.fnUntraced(function*(
   store: JobStore["Service"],
-  { function: name, id }: Omit<JobLink.Job, "request">
+  { function: name, id, isFromInstance }: JobLink.Cancellation
 ): Effect.fn.Return<JobLink.Cancelled, JobStoreError> {
   const before = Option.getOrUndefined(yield* store.get(id))
   if (before?.queue !== name) return { state: null }
+
+  // An engine cancels only a timer that has not fired. Until then, nothing reveals the job's ID to other code.
+  const isDisarm = isFromInstance && before.attempts === 0
+  if (WorkflowJobs.isOne(before) && !isDisarm) return { state: null }
 
   const change = Option.getOrUndefined(yield* store.cancel(id))
   if (change?.changed !== true) return { state: change?.job.state ?? null }

@@ -4,6 +4,7 @@
  * Invariants: F1 (every accepted call ends exactly once: it is either rejected here or handed on). */
 import * as Copy from "../../contract/protocol/Copy.ts"
 import * as HeaderBlock from "../../contract/protocol/HeaderBlock.ts"
+import * as WorkflowJob from "../../contract/protocol/WorkflowJob.ts"
 import * as Clock from "../../os/Clock.ts"
 import type { Route } from "../../platform/domains/DomainRecord.ts"
 import type * as AdminAccess from "./admin/AdminAccess.ts"
@@ -424,6 +425,9 @@ export class Router {
   #takeBody(exchange: Exchange.Exchange<Exchange.ResponseSink>, wanted: Routed, make: MakeCall): boolean {
     const { dispatcher } = this.#options
     const { arrivedAt, manifest, target } = wanted
+    // The job queue has its own limit for a workflow's jobs.
+    if (target.isAsync && target.url === WorkflowJob.path) return true
+
     if ((exchange.bodyLength ?? 0) > manifest.limits.bodyBytes) {
       dispatcher.rejections.tooLarge(manifest, exchange.callId)
       const message = `the request body exceeds the limit of ${manifest.limits.bodyBytes} bytes`

@@ -205,7 +205,7 @@ export class MemoryGateway {
     if (method !== "POST") return refuse("method-not-allowed", JobRules.wrongMethod)
     const message = JobRules.findProblem(version, header)
     if (message !== undefined) return refuse("bad-request", { message })
-    const limit = JobRules.bodyLimitOf(version)
+    const limit = JobRules.bodyLimitOf(version, url)
     if (body.length > limit) return refuse("body-too-large", JobRules.tooLarge(limit))
 
     // The test's own jobs are not steps.

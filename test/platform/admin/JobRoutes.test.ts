@@ -2,6 +2,7 @@ import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
 import * as JobLink from "../../../src/contract/protocol/JobLink.ts"
+import * as WorkflowJob from "../../../src/contract/protocol/WorkflowJob.ts"
 import * as JobRoutes from "../../../src/platform/admin/JobRoutes.ts"
 import * as AdminRouter from "../../../src/platform/api/AdminRouter.ts"
 import * as Findings from "../../../src/platform/health/doctor/Findings.ts"
@@ -48,6 +49,18 @@ describe("the job routes", () => {
       for (const query of ["limit=0", "limit=1001", "limit=x", "state=failed", "after=x"]) {
         expect((yield* ask(`/system/jobs?${query}`)).status, query).toBe(400)
       }
+    }).pipe(Effect.provide(EmbeddedStore.layerMemory)))
+
+  it.effect("do not list, cancel or retry a workflow's job", () =>
+    Effect.gen(function*() {
+      const { add, ask } = yield* setUp
+      yield* add("mail")
+      yield* add("timer", { url: WorkflowJob.path })
+      expect((yield* ask("/system/jobs")).json).toMatchObject([{ id: "mail" }])
+      for (const action of ["cancel", "retry"]) {
+        expect((yield* ask(`/system/jobs/timer/${action}`, "POST")).json).toMatchObject({ reason: "job-state" })
+      }
+      expect((yield* ask("/system/jobs/timer")).json).toMatchObject({ state: "waiting" })
     }).pipe(Effect.provide(EmbeddedStore.layerMemory)))
 
   it.effect("hide everything in a request that may be a credential", () =>

@@ -8,6 +8,7 @@ import * as SqliteError from "../../../os/SqliteError.ts"
 import type * as Job from "../store/Job.ts"
 import * as JobRecord from "../store/JobRecord.ts"
 import type { JobTable } from "../store/JobTable.ts"
+import * as WorkflowJobs from "../store/WorkflowJobs.ts"
 
 const format = 1
 
@@ -39,6 +40,10 @@ const schema = `
 /** A stored database may lack this table, which is no part of the format. */
 const presence = "CREATE TABLE IF NOT EXISTS presence (id INTEGER PRIMARY KEY, seen_at INTEGER NOT NULL)"
 
+const isWorkflow = `instr(substr(element, 1, ${WorkflowJobs.searchLength}), '${WorkflowJobs.marker}') > 0`
+/** Lets a listing skip workflows' jobs without reading any element. It is no part of the format either. */
+const workflowIndex = `CREATE INDEX IF NOT EXISTS workflow_elements ON elements (seq) WHERE ${isWorkflow}`
+
 const columns = "id, queue, state, attempts, created_at, updated_at, run_at, error, holders, generation, term, revision"
 const select = `SELECT ${columns} FROM jobs`
 const written = [...columns.split(", "), "owner"]
@@ -57,6 +62,8 @@ const statements = {
   select: `${select} INDEXED BY jobs_by_state
     WHERE queue = :queue AND state = :state AND created_at <= :time AND (created_at < :time OR id < :id)
       AND substr(id, 1, length(:prefix)) = :prefix AND holders IN (SELECT value FROM json_each(:groups))
+      AND NOT (:hides AND EXISTS (
+        SELECT 1 FROM elements INDEXED BY workflow_elements WHERE elements.seq = jobs.seq AND ${isWorkflow}))
     ORDER BY created_at DESC, id DESC LIMIT :limit`,
   olderThan: `${select} INDEXED BY jobs_by_state
     WHERE queue = :queue AND state = :state AND created_at <= :time AND updated_at <= :time
@@ -124,6 +131,7 @@ const migrate = (database: DatabaseSync): void => {
   if (found > format) throw new Error("it was written by a newer release of Shoal; run that release")
   database.exec(found === 0 ? settings + schema : settings)
   database.exec(presence)
+  database.exec(workflowIndex)
 }
 
 /** Creates the schema if the database is new. `dir` is the directory that contains the database file. */
@@ -153,9 +161,11 @@ export const make = (database: DatabaseSync, dir: string): SqliteTable => {
     },
     waiting: ({ limit, owner, queue }) => sql("waiting").all(owner, queue, limit).map(toRecord),
     page: ({ after, group, limit }) => sql("page").all(after, group, limit).map(toRecord),
-    select: ({ after, groups, idPrefix: prefix = "", limit, queue, state }) => {
+    select: ({ after, groups, hidesWorkflows, idPrefix: prefix = "", limit, queue, state }) => {
       const { createdAt: time, id } = after ?? { createdAt: Number.MAX_SAFE_INTEGER, id: "" }
-      return sql("select").all({ queue, state, time, id, prefix, groups: JSON.stringify(groups), limit }).map(toRecord)
+      const hides = Number(hidesWorkflows === true)
+      const parameters = { queue, state, time, id, prefix, groups: JSON.stringify(groups), hides, limit }
+      return sql("select").all(parameters).map(toRecord)
     },
     olderThan: (query) => sql("olderThan").all(query).map(toRecord),
     newerThan: (query) => sql("newerThan").all(query).map(toRecord),

@@ -33,6 +33,8 @@ export const Filter = Schema.Struct({
   /** Selects only the held jobs, or only the others. */
   held: Schema.optional(Schema.Boolean),
   idPrefix: Schema.optional(Schema.String),
+  /** Leaves out the jobs that `WorkflowJobs.isHidden` describes. */
+  hidesWorkflows: Schema.optional(Schema.Boolean),
   /** Continues a listing after this job. */
   after: Schema.optional(Schema.Struct({ createdAt: Schema.Finite, id: Schema.String })),
   /** Capped at `maxListed`. */

@@ -1,6 +1,7 @@
 /** The storage interface beneath `Ledger`, and an in-memory implementation for the simulator. PURE. */
 import type * as Job from "./Job.ts"
 import * as JobRecord from "./JobRecord.ts"
+import * as WorkflowJobs from "./WorkflowJobs.ts"
 
 type Record = JobRecord.JobRecord
 
@@ -12,7 +13,7 @@ export interface Total {
   readonly count: number
 }
 
-export interface Selection extends Pick<Job.Filter, "after" | "idPrefix" | "limit"> {
+export interface Selection extends Pick<Job.Filter, "after" | "hidesWorkflows" | "idPrefix" | "limit"> {
   readonly queue: string
   readonly state: Job.State
   readonly groups: ReadonlyArray<string>
@@ -71,9 +72,10 @@ export const makeMemory = (): JobTable => {
     page: ({ after, group, limit }) =>
       where((one) => one.id > after && JobRecord.groupOf(one) === group)
         .sort((a, b) => a.id < b.id ? -1 : 1).slice(0, limit),
-    select: ({ after, groups, idPrefix = "", limit, queue, state }) =>
+    select: ({ after, groups, hidesWorkflows, idPrefix = "", limit, queue, state }) =>
       where((one) =>
         one.state === state && one.queue === queue && one.id.startsWith(idPrefix) &&
+        !(hidesWorkflows === true && WorkflowJobs.isElement(elements.get(one.id))) &&
         groups.includes(JobRecord.groupOf(one)) && (after === undefined || JobRecord.newestFirst(after, one) < 0)
       ).sort(JobRecord.newestFirst).slice(0, limit),
     olderThan: ({ limit, queue, state, time }) =>

@@ -5,6 +5,7 @@
 import type * as Job from "./Job.ts"
 import * as JobRecord from "./JobRecord.ts"
 import type { JobTable, Total } from "./JobTable.ts"
+import * as WorkflowJobs from "./WorkflowJobs.ts"
 
 type Record = JobRecord.JobRecord
 
@@ -281,7 +282,8 @@ export class Ledger {
       if ((filter.queue ?? queue) !== queue || filter.states?.includes(state) === false) continue
       if (seen.has(`${state} ${queue}`)) continue
       seen.add(`${state} ${queue}`)
-      const found = this.#table.select({ queue, state, groups, after, idPrefix, limit })
+      const hidesWorkflows = filter.hidesWorkflows === true && WorkflowJobs.isHidden({ state, held: filter.held })
+      const found = this.#table.select({ queue, state, groups, after, hidesWorkflows, idPrefix, limit })
       newest = newest.concat(found).sort(JobRecord.newestFirst).slice(0, limit)
     }
     return newest

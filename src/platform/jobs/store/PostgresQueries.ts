@@ -10,6 +10,7 @@ import type * as Job from "./Job.ts"
 import type { Outcome } from "./JobRecord.ts"
 import type { StoredJob } from "./JobStore.ts"
 import * as StoreRules from "./StoreRules.ts"
+import * as WorkflowJobs from "./WorkflowJobs.ts"
 
 export const table = "shoal_jobs"
 
@@ -136,12 +137,16 @@ export const make = (sql: SqlClient, lockSeconds: number) => {
     /** `after.createdAt` is rounded to milliseconds, so pagination uses the exact creation time of the `after` job if
      * that job still exists. */
     list: (filter: Job.Filter, id?: string) => {
-      const { after, idPrefix, queue, states } = filter
+      const { after, hidesWorkflows, idPrefix, queue, states } = filter
       const conditions = [
         id !== undefined && sql`id = ${id}`,
         queue !== undefined && sql`queue_name = ${queue}`,
         states !== undefined && sql`${sql.literal(state)} = ANY(string_to_array(${states.join()}, ','))`,
         idPrefix !== undefined && sql`starts_with(id, ${idPrefix})`,
+        hidesWorkflows === true && sql`(${sql.literal(state)} = 'dead'
+          OR strpos(substr(element, 1, ${
+            sql.literal(String(WorkflowJobs.searchLength))
+          }), ${WorkflowJobs.marker}) = 0)`,
         after !== undefined && sql`COALESCE(
           (created_at, id) < ((SELECT min(created_at) FROM ${jobs} WHERE id = ${after.id}), ${after.id}),
           ${created} < ${after.createdAt})`

@@ -75,7 +75,7 @@ export class JobIntake {
     }
     const problem = JobRules.findProblem(manifest, (name) => headerOf(exchange, name))
     if (problem !== undefined) return exchange.error("bad-request", { message: problem })
-    const limit = JobRules.bodyLimitOf(manifest)
+    const limit = JobRules.bodyLimitOf(manifest, submission.target.url)
     const bytes = exchange.bodyLength ?? (exchange.hasBody ? limit : 0)
     if (bytes > limit) return exchange.error("body-too-large", JobRules.tooLarge(limit))
     if (this.#pending.size >= maxPending || this.#pendingBytes + bytes > maxPendingBytes) {
@@ -98,7 +98,9 @@ export class JobIntake {
     }
 
     this.#cancelling++
-    this.#link.request("cancelJob", { id, function: manifest.name }, { timeoutMs }, (result = timedOut) => {
+    const { isLocal = false, mayBePredecessor = false } = exchange.connection ?? {}
+    const cancellation = { id, function: manifest.name, isFromInstance: isLocal || mayBePredecessor }
+    this.#link.request("cancelJob", cancellation, { timeoutMs }, (result = timedOut) => {
       this.#cancelling--
       if ("reason" in result) exchange.error("unavailable", { message: result.message })
       else exchange.answer(200, "application/json", JSON.stringify({ callId: id, ...result }))

@@ -10,6 +10,8 @@ import * as Schedule from "effect/Schedule"
 import * as Schema from "effect/Schema"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
+import * as JobLink from "../../../../src/contract/protocol/JobLink.ts"
+import * as WorkflowJob from "../../../../src/contract/protocol/WorkflowJob.ts"
 import * as Job from "../../../../src/platform/jobs/store/Job.ts"
 import { AttemptFailed, Postponed, type Service } from "../../../../src/platform/jobs/store/JobStore.ts"
 
@@ -189,6 +191,23 @@ export const suite = <E>(open: Effect.Effect<Service, E, Scope.Scope>): void => 
       schedule: Schedule.spaced(5)
     })
     assert.strictEqual(Option.getOrThrow(yield* ended).state, "dead")
+  })
+
+  test("can leave a workflow's jobs out of a listing, unless they are dead", function*(store) {
+    const add = (id: string, request: Partial<JobLink.Request>) =>
+      store.enqueue({ ...job(id), element: JobLink.encodeRequest({ url: "/", headers: [], body: "", ...request }) })
+    yield* add("a-dead", { url: WorkflowJob.path })
+    yield* Effect.exit(
+      Effect.scoped(Effect.andThen(take(store), Effect.fail(new AttemptFailed({ message: "gone", final: true }))))
+    )
+    yield* reach(store, "a-dead", "dead")
+    yield* add("b-lookalike", { headers: [["url", WorkflowJob.path], ["x-note", `"url":"${WorkflowJob.path}"`]] })
+    for (const id of ["c-timer", "d-disarmed"]) yield* add(id, { url: WorkflowJob.path })
+    yield* store.cancel("d-disarmed")
+
+    const ids = (filter: Job.Filter) => Effect.map(store.list(filter), (jobs) => jobs.map(({ id }) => id))
+    assert.deepStrictEqual(yield* ids({ limit: 2, hidesWorkflows: true }), ["b-lookalike", "a-dead"])
+    assert.deepStrictEqual(yield* ids({ limit: 2 }), ["d-disarmed", "c-timer"])
   })
 
   test("lists, filters, pages and counts", function*(store) {
