@@ -20,11 +20,11 @@ export interface Flags extends Deploy.DeployFlags {
   readonly startEmpty: boolean
 }
 
-const projectFlags: ReadonlyArray<string> = ["preview", "expires", "prune", "rebuild", "startEmpty"]
+const projectFlags: ReadonlyArray<string> = ["preview", "expires", "prune", "rebuild"]
 /** Any other flag sets something that belongs in the project's files, or applies to only one function. */
 const sharedFlags: ReadonlyArray<string> = [
   "paths server context key keyFile json dryRun environment env envFile",
-  "acceptRoute startScript keep replace takeOver markApplied runMigrations skipSnapshot"
+  "acceptRoute startScript keep replace takeOver markApplied runMigrations skipSnapshot startEmpty"
 ].flatMap((names) => names.split(" "))
 
 const givenIn = (flags: Flags): ReadonlyArray<string> =>

@@ -109,7 +109,7 @@ export const deploy = Command.make(
     dryRun: toggle("dry-run", "Show the plan and the files to upload without deploying"),
     prune: toggle("prune", "Remove the project's functions that it no longer declares, but not their data"),
     rebuild: toggle("rebuild", "Bundle every function of the project again, without the local cache"),
-    startEmpty: toggle("start-empty", "Go on although keys or waiting jobs are left behind"),
+    startEmpty: toggle("start-empty", "Go on although keys, waiting jobs or workflow executions are left behind"),
     takeOver: toggle("take-over", "Replace a function from another project, repository or package"),
     preview: text({
       flag: "preview",
@@ -237,6 +237,7 @@ export const rollback = Command.make(
       description: "With --project, leave this function or domain as it is; repeatable"
     }),
     keepEnv: toggle("keep-env", "With --project and --to, keep every variable of `shoal env`"),
+    startEmpty: toggle("start-empty", "Go on although unfinished workflow executions are left behind"),
     dryRun: toggle("dry-run", "With --project, show the changes without making them"),
     ...client
   },
@@ -263,6 +264,7 @@ export const remove = Command.make("remove", {
     Argument.variadic()
   ),
   cancelJobs: toggle("cancel-jobs", "Also cancel the function's unfinished and dead jobs"),
+  startEmpty: toggle("start-empty", "Go on although unfinished workflow executions are left behind"),
   yes: toggle("yes", "Do not ask before removing a project or an environment"),
   ...ofProject,
   ...client

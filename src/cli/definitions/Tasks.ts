@@ -17,6 +17,7 @@ export const update = Command.make("update", {
     metavar: "SETTING",
     description: "Setting to remove or reset, such as group, schedules, memoryMb or processes.worker; repeatable"
   }),
+  startEmpty: toggle("start-empty", "Go on although unfinished workflow executions are left behind"),
   ...OptionFlags.limits,
   ...optionFlags,
   ...client

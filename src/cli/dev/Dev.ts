@@ -365,7 +365,7 @@ const makeDeployer = (nodes: ReadonlyArray<Node>, screen: DevScreen.DevScreen, i
 
     yield* provideSecrets(server(node), name, secrets)
     const request = isDebugged ? DevDebugger.adapt(bundle) : { bundle, limits: {} }
-    return (yield* Deploy.send(server(node), { name, env, omitOutput: true, ...request })).deployed
+    return (yield* Deploy.send(server(node), { name, env, omitOutput: true, startEmpty: true, ...request })).deployed
   })
   return (bundle: DeployBundle.Bundle) =>
     Effect.retry(deploy(bundle), { while: isTransient, schedule: Schedule.spaced("200 millis"), times: 50 })

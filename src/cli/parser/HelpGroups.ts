@@ -15,8 +15,8 @@ const commands: Groups = {
 
 const functionFlags: Groups = {
   "COMMON FLAGS": "name domain env env-file secret unset reset health memory kv volume dry-run",
-  PROJECTS: "prune start-empty preview expires rebuild",
-  "WHAT A DEPLOY REPLACES": "environment keep replace take-over save",
+  PROJECTS: "prune preview expires rebuild",
+  "WHAT A DEPLOY REPLACES": "environment keep replace take-over start-empty save",
   RUNTIME: "runtime type spa start-script external startup-timeout shutdown-grace detach-volume accept-route",
   REQUESTS: "timeout body buffering keep-prefix affinity",
   SCALING: "concurrency instances min-instances single-instance placement idle group group-checks",

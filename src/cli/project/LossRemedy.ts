@@ -21,7 +21,6 @@ const describe = (target: Target.Target, { binding, from, namespace, to }: typeo
       next ?? "its function"
     }, with true for any other private binding.`
   }
-  if (to === from) return `To keep them, remove "transactions": false from ${former}.`
 
   const condition = next === undefined ? `If another function replaces ${former}` : `If ${next} replaces ${former}`
   return `${condition}, set "name": "${former}" in its function.json, which keeps the data and the jobs.`
@@ -31,7 +30,8 @@ export const applies = ({ answer }: CommandError): boolean => answer?.["reason"]
 
 export const add = (target: Target.Target) => (error: CommandError): CommandError => {
   const { answer = {}, message, reason = "failed" } = error
-  if (!applies(error)) return error
+  // The message about workflow executions has its own remedy.
+  if (!applies(error) || answer["losses"] === undefined) return error
 
   const losses = Option.getOrElse(decode(answer["losses"]), () => [])
   const settings = new Set(losses.slice(0, 5).map((loss) => describe(target, loss)))

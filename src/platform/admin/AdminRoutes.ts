@@ -110,12 +110,6 @@ const workflows: AdminRouter.Handlers<Services> = {
 
 const refreshWorkflowMetrics = Effect.when(withWorkflows((_) => _.refreshMetrics), WorkflowUse.isPossible)
 
-const warnOfWorkflows = (name: string) =>
-  Effect.flatMap(
-    WorkflowUse.isPossible,
-    (isPossible) => isPossible ? withWorkflows((_) => _.warnOfRemoval([name])) : Effect.succeed([])
-  )
-
 const kvData: AdminRouter.Handlers<Services> = {
   "kvData.namespaces": (request) => withKvData((_) => _.namespaces(request)),
   "kvData.removeNamespace": (request) => withKvData((_) => _.removeNamespace(request)),
@@ -193,7 +187,7 @@ export const make = Effect.fnUntraced(function*(
       }),
       ...ClusterRoutes.make(reigns, upgrades !== undefined),
       ...DomainRoutes.handlers,
-      ...FunctionRoutes.make({ deployer, placer, nodeVersion, rollouts: yield* RolloutController }, warnOfWorkflows),
+      ...FunctionRoutes.make({ deployer, placer, nodeVersion, rollouts: yield* RolloutController }),
       ...ActivityRoutes.make(placer),
       ...GossipRoutes.make(membership),
       ...SecretRoutes.make(yield* Secrets, placer.survey),

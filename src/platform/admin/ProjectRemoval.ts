@@ -24,7 +24,7 @@ import * as ProjectRecord from "../projects/ProjectRecord.ts"
 import * as Projects from "../projects/Projects.ts"
 import * as ProjectSwitch from "../projects/ProjectSwitch.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
-import * as Owners from "../workflows/Owners.ts"
+import * as WorkflowGuard from "../workflows/WorkflowGuard.ts"
 import * as KvDataRoutes from "./KvDataRoutes.ts"
 import * as VolumeRoutes from "./VolumeRoutes.ts"
 
@@ -127,9 +127,8 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
   // A restored preview has no record yet.
   const { isRemoved: _, ...present } = found
   const record = yield* Projects.replace(found, yield* open(present))
-  const stranded = owner.preview === undefined ? yield* Owners.warnOfRemoval(functions) : []
   yield* ProjectSwitch.remove(owner, functions)
-  const warnings = [...stranded, ...yield* ProjectSwitch.confirm(functions)]
+  const warnings = [...yield* ProjectSwitch.confirm(functions)]
 
   // No name belongs to production in this way, so its data stays.
   const deployed = new Set<string>((yield* Projects.liveVersions).map(({ name }) => name))
@@ -176,12 +175,20 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
 })
 
 export const remove = Effect.fnUntraced(
-  function*(owner: ProjectNames.Owner, cancelsJobs: boolean, grant: Grant | undefined) {
+  function*(
+    owner: ProjectNames.Owner,
+    { cancelJobs = false, startEmpty }: typeof ProjectSchemas.Remove.Type,
+    grant: Grant | undefined
+  ) {
     const record = yield* Projects.lock(owner)
     if (record.isEnvironment && grant?.previewsOnly === true) {
       return yield* Permissions.beyondPreviews(grant, `remove the environment ${owner.preview}`)
     }
-    return yield* removeLocked(record, cancelsJobs)
+    // The executions of a copy are deleted with the rest of its data.
+    if (owner.preview === undefined && startEmpty !== true) {
+      yield* WorkflowGuard.checkRemovals((yield* Projects.membersOf(owner)).map(({ name }) => name))
+    }
+    return yield* removeLocked(record, cancelJobs)
   },
   Effect.scoped
 )

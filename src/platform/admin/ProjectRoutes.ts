@@ -131,5 +131,5 @@ export const rollback = (request: RouteRequest<"projects.rollback">) =>
 export const remove = (request: RouteRequest<"projects.remove">) =>
   Effect.flatMap(
     authorize(request, request.payload),
-    (owner) => ProjectRemoval.remove(owner, request.payload.cancelJobs === true, request.grant)
+    (owner) => ProjectRemoval.remove(owner, request.payload, request.grant)
   )

@@ -83,8 +83,6 @@ const findOwners = Effect.fnUntraced(
   }
 )
 
-export { warnOfRemoval } from "../workflows/Owners.ts"
-
 export const refreshMetrics = Effect.ignore(Effect.timeout(Effect.flatMap(Owners.find(), WorkflowMetrics.publish), 500))
 
 export const counts = ({ grant }: RouteRequest<"workflows.counts">) =>

@@ -12,7 +12,7 @@ export const reasons = {
     409,
     ["admin"],
     false,
-    "The deploy would strand keys, jobs or workflows. See `shoal deploy --start-empty`."
+    "The change would strand keys, jobs or workflow executions. `--start-empty` accepts the loss."
   ],
   "deploy-in-progress": [
     409,

@@ -29,7 +29,7 @@ export const Deploy = Schema.Struct({
   /** Whether to remove the project's other functions. A preview always does, unless it is an environment. */
   prune: Schema.optionalKey(Schema.Boolean),
   ...Struct.pick(Schemas.Provenance.fields, ["takeOver", "keep", "replace"]),
-  /** Whether the deploy may strand keys or waiting jobs. A plain preview's always may. */
+  /** Whether the deploy may strand keys, waiting jobs or workflow executions. A plain preview's always may. */
   startEmpty: Schema.optionalKey(Schema.Boolean),
   /** Marks a preview that lasts, such as staging. It has revisions and alerts, and a token for previews cannot remove it. */
   isEnvironment: Schema.optionalKey(Schema.Boolean),
@@ -96,12 +96,16 @@ export const Rollback = Schema.Struct({
   keepEnv: Schema.optionalKey(Schema.Boolean),
   /** The revision that a dry run has reported. The rollback is refused if it would now return to another. */
   ifTarget: Schema.optionalKey(Schema.Int),
+  /** Whether to go on although unfinished workflow executions could not continue. */
+  startEmpty: Schema.optionalKey(Schema.Boolean),
   dryRun: Schema.optionalKey(Schema.Boolean)
 })
 export type Rollback = typeof Rollback.Type
 
 export const Remove = Schema.Struct({
   preview: Schema.optionalKey(ProjectName),
+  /** Whether to go on although unfinished workflow executions could not continue. */
+  startEmpty: Schema.optionalKey(Schema.Boolean),
   cancelJobs: Schema.optionalKey(Schema.Boolean)
 })
 

@@ -15,6 +15,8 @@ export const Update = Schema.Struct({
   unset: Schema.optionalKey(Schema.Array(Schema.String)),
   /** The limits and options to reset, such as `memoryMb`, `schedules` or `processes.worker`. */
   reset: Schema.optionalKey(Schema.Array(Schema.String)),
+  /** Whether to go on although unfinished workflow executions could not continue. */
+  startEmpty: Schema.optionalKey(Schema.Boolean),
   limits: Schema.optionalKey(Manifest.PartialLimits),
   options: Manifest.Manifest.fields.options,
   domains: Schema.optionalKey(DomainSchemas.Requested)

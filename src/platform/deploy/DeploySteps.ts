@@ -30,6 +30,7 @@ import * as RolloutRecord from "../rollout/RolloutRecord.ts"
 import { Secrets } from "../secrets/Secrets.ts"
 import type { SecretError } from "../secrets/SecretStore.ts"
 import * as Volumes from "../volumes/Volumes.ts"
+import * as WorkflowGuard from "../workflows/WorkflowGuard.ts"
 import * as DeployEnvironment from "./DeployEnvironment.ts"
 import * as DomainDeploy from "./DomainDeploy.ts"
 import * as GroupDeploy from "./GroupDeploy.ts"
@@ -62,7 +63,7 @@ export interface Request
   extends
     Deployment,
     Schemas.Provenance,
-    Pick<typeof Schemas.Deploy.Type, "detachVolumes" | "domains" | "node" | "rollout" | "skipSnapshot">
+    Pick<typeof Schemas.Deploy.Type, "detachVolumes" | "domains" | "node" | "rollout" | "skipSnapshot" | "startEmpty">
 {
   readonly grant?: Grant | undefined
   /** Set for an update, which must not replace any version but the one that it is based on. */
@@ -206,18 +207,20 @@ const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Se
   const beginRollout = yield* prepareRollout(request)
   const domains = yield* DomainDeploy.prepare(request, { isCanary: beginRollout !== undefined })
   const alias = beginRollout === undefined ? request.alias ?? Manifest.live : RolloutRecord.alias
+  const isGuarded = request.startEmpty !== true && (beginRollout !== undefined || alias === Manifest.live)
+  if (isGuarded) yield* WorkflowGuard.checkSettings(request)
   const env = isEmbedded || domains.all.length === 0 ? request.env : yield* DeployEnvironment.withDefaults(request)
   if (!isEmbedded && request.declared === undefined && request.keep !== true && kept.length > 0) {
     warnings.push(`${name} keeps these settings, because the request does not set "replace": ${abridge(kept, 20)}`)
   }
   const deployment = { ...request, env, alias }
-  return { request, deployment, beginRollout, domains, kept, nextRuns, overridden, removed, warnings }
+  return { request, deployment, beginRollout, domains, isGuarded, kept, nextRuns, overridden, removed, warnings }
 })
 
 type Checked = Effect.Success<ReturnType<typeof validate>>
 
 const stage = Effect.fnUntraced(function*(
-  { beginRollout, deployment, domains, kept, nextRuns, overridden, removed, request, warnings }: Checked,
+  { beginRollout, deployment, domains, isGuarded, kept, nextRuns, overridden, removed, request, warnings }: Checked,
   bundle: Uint8Array
 ): Effect.fn.Return<Steps, AdminError.Failure, Dependencies> {
   const provide = Effect.provideContext(pickDependencies(yield* Effect.context<Dependencies>()))
@@ -261,11 +264,16 @@ const stage = Effect.fnUntraced(function*(
   })
 
   const start = Effect.fnUntraced(function*(starter: StartupCheck.Starter | undefined) {
-    if (starter === undefined) return undefined
+    if (starter === undefined) {
+      if (isGuarded) yield* WorkflowGuard.checkCode(staged.manifest, { hasStarted: false })
+      return undefined
+    }
+
     const { self } = yield* (yield* ClusterManager).view
     const spread = placer.spread(starter, { node: request.node, goesLive })
     const { node = self, tookMs, warnings: remarks = [] } = yield* spread(staged.manifest, { domains: domains.all })
     if (goesLive || beginRollout) yield* TaskDeploy.checkProcesses(placer, staged.manifest)
+    if (isGuarded) yield* WorkflowGuard.checkCode(staged.manifest, { hasStarted: true })
     warnings.push(...remarks)
     return { node, tookMs }
   })

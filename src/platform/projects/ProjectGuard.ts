@@ -1,12 +1,11 @@
-/** Finds the data and the accepted work that a change to a project would strand: waiting jobs whose function goes,
- * unfinished workflows, and keys whose place an empty namespace takes. A deploy stops at them, unless it may be no rename at
- * all. A rollback only warns. */
+/** Finds the data and the accepted work that a change to a project would strand: waiting jobs whose function goes, and
+ * keys whose place an empty namespace takes. A deploy stops at them, unless it may be no rename at all. A rollback only
+ * warns. `WorkflowGuard` protects workflow executions. */
 import * as Effect from "effect/Effect"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
-import { abridge, pluralize } from "../../os/text/Phrase.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { describeData, type LeftData } from "../api/ProjectSchemas.ts"
-import * as Owners from "../workflows/Owners.ts"
 import * as Description from "./Description.ts"
 import * as ProjectData from "./ProjectData.ts"
 import * as ProjectPages from "./ProjectPages.ts"
@@ -186,36 +185,6 @@ const findRenames = (live: Layout, after: Layout, left: ReadonlyArray<LeftData>)
   })
 }
 
-/** An execution needs its function, its namespace and transactions. Without a count, the keys and the jobs still stop the
- * deploy. */
-const findStrandedWorkflows = Effect.fnUntraced(function*(live: Description.Description, after: Layout) {
-  const next = byName(after)
-  const isBound = (version: KvNames.Version | undefined, namespace: string): boolean =>
-    usesOf(version).some((use) => use.namespace === namespace)
-  const isUsable = (version: KvNames.Version | undefined, namespace: string): boolean =>
-    version !== undefined && KvNames.hasTransactions(version) && isBound(version, namespace)
-  const isWanted = (name: string, namespace: string): boolean =>
-    isUsable(live.functions.get(name)?.manifest, namespace) && !isUsable(next.get(name), namespace)
-  const owners = yield* Effect.orElseSucceed(Effect.timeout(Owners.find({ isWanted }), "5 seconds"), () => [])
-
-  return owners.flatMap(({ counts, function: from, namespace }): ReadonlyArray<Loss> => {
-    const count = Owners.countUnfinished(counts)
-    if (count === 0) return []
-
-    const start = `${pluralize(count, "unfinished workflow execution")} of ${from} would never continue, because`
-    if (!next.has(from)) return [{ from, to: undefined, message: `${start} the function is removed` }]
-    if (isBound(next.get(from), namespace)) {
-      return [{ from, to: from, message: `${start} it would have no transactions` }]
-    }
-    return [{
-      from,
-      to: from,
-      namespace: toSetting(namespace),
-      message: `${start} it would no longer bind ${namespace}`
-    }]
-  })
-})
-
 /** `removed` lists the functions that the change removes. `after` also lacks those that are only no longer declared. */
 export const findLosses = Effect.fnUntraced(function*(
   record: ProjectRecord,
@@ -244,11 +213,7 @@ export const findLosses = Effect.fnUntraced(function*(
   }))
 
   const isNamed = ({ from }: Loss): boolean => renames.some((each) => each.from === from)
-  return [
-    ...yield* findStrandedWorkflows(live, whole),
-    ...renames,
-    ...[...keys, ...jobs].filter((loss) => !isNamed(loss))
-  ]
+  return [...renames, ...[...keys, ...jobs].filter((loss) => !isNamed(loss))]
 })
 
 /** A function that is no longer declared keeps its keys until it is pruned. Its successor has keys of its own by then, so

@@ -16,6 +16,7 @@ import * as Changes from "../catalog/Changes.ts"
 import * as DeployEnvironment from "../deploy/DeployEnvironment.ts"
 import type * as DeploySteps from "../deploy/DeploySteps.ts"
 import * as DomainDeploy from "../deploy/DomainDeploy.ts"
+import * as WorkflowGuard from "../workflows/WorkflowGuard.ts"
 import * as Description from "./Description.ts"
 import * as ProjectAccess from "./ProjectAccess.ts"
 import * as ProjectData from "./ProjectData.ts"
@@ -85,7 +86,7 @@ export const blame = (name: string) => (failure: AdminError.Failure): AdminError
     reason,
     retryable,
     status,
-    detail: detail.startsWith(`${name} cannot `) ? detail : `${name}: ${detail}`,
+    detail: detail.startsWith(`${name} cannot `) || reason === "data-left-behind" ? detail : `${name}: ${detail}`,
     more: { ...more, name }
   })
 }
@@ -189,16 +190,18 @@ export const make = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRec
   const removals = prunes ? gone.map(([name]) => name) : []
   const declared = new Map(functions.flatMap(({ domains, name }) => domains.map((domain) => [domain, name])))
   const wanted = { versions: functions, domains: declared }
-  const losses = isLasting && request.startEmpty !== true
-    ? yield* ProjectGuard.findLosses(record, { live: before, after: wanted, removed: removals })
-    : []
+  const startEmpty = !isLasting || request.startEmpty === true
+  if (!startEmpty) yield* WorkflowGuard.checkRemovals(removals)
+  const losses = startEmpty
+    ? []
+    : yield* ProjectGuard.findLosses(record, { live: before, after: wanted, removed: removals })
   const guesses = yield* ProjectGuard.refuse(losses)
 
   const isPromoted = request.isEnvironment === true && !record.isEnvironment && !record.isRemoved
   // Any token for previews could have set the flags of a plain preview.
   const choices = isPromoted ? { replace: true } : Struct.pick(request, ["keep", "replace"])
   const donors = [...names, ...removals]
-  const shared = { ...choices, takeOver, grant, owner, donors, moving: new Set(declared.keys()) }
+  const shared = { ...choices, startEmpty, takeOver, grant, owner, donors, moving: new Set(declared.keys()) }
   const planned = yield* Effect.forEach(
     functions,
     (each) => Effect.mapError(planOne({ ...each, ...shared }, request.deployer, before), blame(each.name))

@@ -101,6 +101,10 @@ export const rollback = Effect.fn("Rollback.rollback")(function*<E = never, R = 
   readonly rollouts?: RolloutController["Service"] | undefined
   /** Can reject the target version, unless it is already live. */
   readonly check?: (manifest: Manifest.Manifest) => Effect.Effect<void, E, R>
+  /** Can reject it after the startup check. */
+  readonly verify?:
+    | ((manifest: Manifest.Manifest, check: { readonly hasStarted: boolean }) => Effect.Effect<void, E, R>)
+    | undefined
 }) {
   const { name, rollouts, starter, version } = options
   const catalog = yield* Catalog
@@ -118,14 +122,16 @@ export const rollback = Effect.fn("Rollback.rollback")(function*<E = never, R = 
   // If a promotion is pending, move the alias even though the target is already live. The promotion's compare-and-swap
   // then fails, so it cannot undo this rollback.
   if (live !== manifest.version || ended?.verdict?.outcome === "promoted" || dismissesConflict) {
-    const publish = catalog.point({ manifest, ...manifest !== target && { returnsTo: target.version } })
-    yield* starter === undefined ? publish : starter(manifest).pipe(
-      Effect.andThen(publish),
-      Effect.scoped,
-      Effect.catchIf(
-        (error) => error._tag === "NotStarted" && (error.reason === "capacity" || error.reason === "closed"),
-        () => publish
+    const publish = (hasStarted: boolean) =>
+      Effect.andThen(
+        options.verify?.(manifest, { hasStarted }) ?? Effect.void,
+        catalog.point({ manifest, ...manifest !== target && { returnsTo: target.version } })
       )
+    yield* starter === undefined ? publish(false) : starter(manifest).pipe(
+      Effect.as(true),
+      Effect.catchIf(({ reason }) => reason === "capacity" || reason === "closed", () => Effect.succeed(false)),
+      Effect.flatMap(publish),
+      Effect.scoped
     )
     yield* Effect.logInfo("function rolled back").pipe(
       Effect.annotateLogs({ function: name, version: manifest.version, former })

@@ -4,7 +4,6 @@ import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Manifest from "../../contract/Manifest.ts"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
-import { pluralize } from "../../os/text/Phrase.ts"
 import type { Enqueue } from "../../sdk/Handler.ts"
 import type { Run } from "../../sdk/kv/Client.ts"
 import * as Commits from "../../sdk/kv/Commits.ts"
@@ -94,15 +93,3 @@ export const find = Effect.fnUntraced(function*({ enqueue = readOnly, isWanted =
 /** The executions that have started and not finished. */
 export const countUnfinished = (counts: ReadonlyArray<Overview.Count>): number =>
   counts.reduce((sum, { count, state }) => isFinal(state) || state === "unstarted" ? sum : sum + count, 0)
-
-/** Warns about the executions that the removal of these functions would strand. A failing store fails nothing. */
-export const warnOfRemoval = (names: ReadonlyArray<string>) =>
-  Effect.match(Effect.timeout(find({ isWanted: (name) => names.includes(name) }), "3 seconds"), {
-    onFailure: ({ message }) => [`cannot check for unfinished workflows: ${message || "the store is slow"}`],
-    onSuccess: (owners) =>
-      owners.flatMap(({ counts, function: name }) => {
-        const count = countUnfinished(counts)
-        const amount = pluralize(count, "unfinished workflow execution")
-        return count === 0 ? [] : [`${name} has ${amount}, which will continue only if you deploy it again`]
-      })
-  })

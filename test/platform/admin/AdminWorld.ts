@@ -102,6 +102,7 @@ export interface Overrides {
   readonly filled?: ReadonlyArray<string>
   readonly granted?: ReadonlyArray<string>
   readonly jobs?: Layer.Layer<JobStore>
+  readonly kv?: Partial<Kv["Service"]>
   readonly placer?: Layer.Layer<Placer>
   readonly secrets?: Layer.Layer<Secrets>
   readonly seed?: number
@@ -129,7 +130,8 @@ export const services = (cluster: CatalogCluster, node: string, overrides: Overr
       namespaces: Effect.succeed((overrides.filled ?? []).map((namespace) => ({ namespace, keys: 1, bytes: 1 }))),
       review: () => Effect.undefined,
       run: ({ _tag }) =>
-        _tag === "Put" ? Effect.succeed({ _tag: "Written", version: "1" }) : Effect.die(`unexpected ${_tag}`)
+        _tag === "Put" ? Effect.succeed({ _tag: "Written", version: "1" }) : Effect.die(`unexpected ${_tag}`),
+      ...overrides.kv
     }),
     Layer.mock(Sealing)({}),
     Layer.mock(Volumes.Loader)({}),

@@ -75,7 +75,7 @@ it("stops a deploy that would strand it", async () => {
 })
 
 it("waits while the live version lacks its workflow, and continues after a rollback", async () => {
-  await site.run("deploy", writeProject(code.replace("mergeAll(order, ", "mergeAll(")))
+  await site.run("deploy", writeProject(code.replace("mergeAll(order, ", "mergeAll(")), "--start-empty")
   await send("ship/a")
   await expect.poll(doctor).toContain("the live version of orders lacks the workflow Order")
 
@@ -106,9 +106,7 @@ it("gets its timer back in a restore into an empty cluster, and continues there"
     const { code: exitCode, stderr, stdout } = await target.attempt(["restore", backup, "--skip-secrets"])
     expect([exitCode, stdout + stderr]).toEqual([0, expect.stringContaining("1 unfinished workflow execution")])
     const restored = target.cluster.node("n1")
-    const [timer] = await restored.json<ReadonlyArray<{ readonly runAt: string }>>("/system/jobs?function=orders")
-    const [waiting] = await list()
-    expect(Math.abs(Date.parse(timer?.runAt ?? "") - Date.parse(waiting?.wakeAt ?? ""))).toBeLessThan(60_000)
+    expect(await restored.json("/system/queues")).toMatchObject([{ function: "orders", waiting: 1, succeeded: 0 }])
 
     await restored.call("/function/sender/ship/c", { method: "POST" })
     await target.expectLogged("orders", "survey c")
