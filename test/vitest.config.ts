@@ -16,7 +16,7 @@ const hangs = 1_200_000
 
 const report = process.env[FileReporter.variable]
 
-const oldestEffect = process.env["SHOAL_TEST_EFFECT"] === "oldest"
+const oldestEffect = process.env["SHOAL_TEST_EFFECT"] !== undefined
   ? ["--import", Path.join(root, "test/tools/OldestEffect.ts")]
   : []
 

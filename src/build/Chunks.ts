@@ -28,7 +28,7 @@ export const embedded: Uses = { node: ["node/Node.ts"] }
 export const parts: Uses = {
   functions: ["sdk/Functions.ts", "sdk/effect/KvNamespace.ts"],
   kv: ["sdk/kv/Kv.ts"],
-  workflows: ["sdk/workflow/Engine.ts"],
+  workflows: ["sdk/workflow/effect/Engine.ts"],
   adminApi: ["platform/api/AdminApi.ts"],
   membership: ["library/membership/Membership.ts"],
   member: ["library/member/NodeMember.ts"],

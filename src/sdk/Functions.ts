@@ -37,7 +37,7 @@ import * as Files from "./effect/Files.ts"
 import { Host, Platform } from "./effect/Platform.ts"
 import * as RpcRoute from "./effect/RpcRoute.ts"
 import * as Triggering from "./effect/Triggers.ts"
-import * as Workflows from "./workflow/Engine.ts"
+import * as Workflows from "./workflow/effect/Engine.ts"
 
 export type { App, Served } from "./effect/App.ts"
 export { Call } from "./effect/Call.ts"

@@ -57,6 +57,11 @@ export const simulations: Dispatcher.Entries = {
     file: "simulation/kv/main.ts",
     nodeFlags
   },
+  workflow: {
+    summary: "Generated workflows, with a fault at each write, against the same code without replays",
+    file: "simulation/workflow/main.ts",
+    nodeFlags
+  },
   warm: {
     summary: "Warm functions through restarts, upgrades and a crash",
     file: "simulation/warm/ChangesMain.ts"

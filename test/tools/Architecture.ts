@@ -387,8 +387,8 @@ const unsupervisedForks: Readonly<Record<string, number>> = {
   "src/platform/catalog/Delivery.ts": 1,
   "src/platform/catalog/MasterCatchUp.ts": 2,
   "src/platform/certificates/acme/RenewalLoop.ts": 1,
-  "src/sdk/workflow/Replay.ts": 3,
-  "src/sdk/workflow/Steps.ts": 2,
+  "src/sdk/workflow/effect/Replay.ts": 2,
+  "src/sdk/workflow/effect/Run.ts": 2,
   "src/platform/jobs/JobRunner.ts": 2,
   "src/platform/jobs/Stalls.ts": 1,
   "src/platform/jobs/database/NodeJobStore.ts": 1,
@@ -425,6 +425,8 @@ export const serviceKeys: Rule = (files) => {
     if (typeof key !== "string" || typeof name !== "string") return undefined
     if (taken.has(key)) return `another service has the key ${key}`
     taken.add(key)
+    // Effect 4.1 cannot import this reference of Effect's own.
+    if (key === "effect/Supervisor") return undefined
     return new RegExp(`^shoal(/[a-z]+)+/${name}$`).test(key) ? undefined : `the key must be shoal/<area>/${name}`
   })(files)
 }

@@ -282,9 +282,8 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "A [workflow](../functions/workflows.md)'s own code failed. Run `shoal workflows show ID` with the `executionId`."
     ],
     [
-      "a replay did not reach some recorded steps",
-      "The [workflow has changed](../functions/workflows.md#changing-a-workflow). If those steps had compensations, undo "
-      + "them by hand."
+      "dropped a signal for the execution",
+      "It exceeded a [limit](limits.md#workflows), and its sender got that error."
     ],
     ["dropped a workflow job that is malformed", "Something other than Shoal enqueued a job at the workflows' path."],
     [

@@ -150,16 +150,23 @@ export const cancel = Effect.fn("Workflows.cancel")(function*(flags: Flags & { r
     flags,
     "POST /system/executions/:id/cancel",
     options,
-    ({ id, state }) =>
-      state === "cancelled"
+    ({ id, state }) => {
+      if (state === "failed") return `dismissed ${id}; \`shoal doctor\` stops reporting its failure`
+      return state === "cancelled"
         ? `cancelled ${id}`
         : `interrupted ${id}; it ends once its running activities and its compensations have finished`
+    }
   )
 })
 
 export const resume = Effect.fn("Workflows.resume")(function*(flags: Flags) {
   const options = { ...yield* select(flags), reads: WorkflowSchemas.Execution }
   yield* Inspect.show(flags, "POST /system/executions/:id/resume", options, ({ id }) => `resumed ${id}`)
+})
+
+export const retry = Effect.fn("Workflows.retry")(function*(flags: Flags & { readonly fromStart: boolean }) {
+  const options = { ...yield* select(flags), payload: { fromStart: flags.fromStart }, reads: WorkflowSchemas.Execution }
+  yield* Inspect.show(flags, "POST /system/executions/:id/retry", options, ({ id }) => `retrying ${id}`)
 })
 
 export const wake = Effect.fn("Workflows.wake")(

@@ -35,18 +35,28 @@ const cancel = Command.make(
   "cancel",
   { force: toggle("force", "End it at once, without its compensations, and leave its children running"), ...selection },
   (flags) => runClient(flags, load, (_) => _.cancel(flags))
-).pipe(Command.withDescription("Interrupt an execution, which runs its compensations"))
+).pipe(
+  Command.withDescription(
+    "Interrupt an execution, which runs its compensations, or dismiss one that has failed with a defect"
+  )
+)
 
 const resume = Command.make("resume", selection, (flags) => runClient(flags, load, (_) => _.resume(flags))).pipe(
   Command.withDescription("Resume an execution that a failure has suspended")
 )
 
+const retry = Command.make(
+  "retry",
+  { fromStart: toggle("from-start", "Run all of its steps again"), ...selection },
+  (flags) => runClient(flags, load, (_) => _.retry(flags))
+).pipe(Command.withDescription("Continue a failed execution from its failed step"))
+
 const wake = Command.make("wake", { name, ...client }, (flags) => runClient(flags, load, (_) => _.wake(flags))).pipe(
-  Command.withDescription("Replace the executions' jobs, if those were lost or cancelled, and retry stuck ones now")
+  Command.withDescription("Replace the executions' jobs, if those were lost, and retry stuck ones now")
 )
 
 export const workflows = Command.make("workflows", client, (flags) => runClient(flags, load, (_) => _.counts(flags)))
   .pipe(
-    Command.withDescription("Count, list, show and cancel workflow executions"),
-    Command.withSubcommands([list, show, cancel, resume, wake])
+    Command.withDescription("Count, list, show, retry and cancel workflow executions"),
+    Command.withSubcommands([list, show, cancel, resume, retry, wake])
   )

@@ -18,6 +18,19 @@ export const clientVariable = "SHOAL_KV_CLIENT"
 /** Lists the bindings, separated by commas. */
 export const bindingsVariable = "SHOAL_KV_BINDINGS"
 
+/** Lists their namespaces, in the same order. */
+export const namespacesVariable = "SHOAL_KV_NAMESPACES"
+
+/** Returns the namespace of one of an instance's bindings. A node on 0.11.0 does not name it. */
+export const findNamespace = (env: Readonly<Record<string, string | undefined>>, binding: string): string | undefined =>
+  env[namespacesVariable]?.split(",")[env[bindingsVariable]?.split(",").indexOf(binding) ?? -1]
+
+/** Returns the variables that describe an instance's bindings. */
+export const toVariables = (namespaces: ReadonlyMap<string, string>): Readonly<Record<string, string>> => ({
+  [bindingsVariable]: [...namespaces.keys()].join(),
+  [namespacesVariable]: [...namespaces.values()].join()
+})
+
 /** Adds `env` to the context of a handler that has no such argument, but only if the function has bindings. */
 export const withEnv = (context: object, env: object): object =>
   bindingsVariable in env ? Object.assign(context, { env }) : context

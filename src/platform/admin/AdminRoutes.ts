@@ -105,7 +105,8 @@ const workflows: AdminRouter.Handlers<Services> = {
   "workflows.list": (request) => withWorkflows((_) => _.list(request)),
   "workflows.get": (request) => withWorkflows((_) => _.get(request)),
   "workflows.cancel": (request) => withWorkflows((_) => _.cancel(request)),
-  "workflows.resume": (request) => withWorkflows((_) => _.resume(request))
+  "workflows.resume": (request) => withWorkflows((_) => _.resume(request)),
+  "workflows.retry": (request) => withWorkflows((_) => _.retry(request))
 }
 
 const refreshWorkflowMetrics = Effect.when(withWorkflows((_) => _.refreshMetrics), WorkflowUse.isPossible)

@@ -4,9 +4,9 @@ import * as Effect from "effect/Effect"
 import { identity } from "effect/Function"
 import * as Schema from "effect/Schema"
 import * as Grant from "../../contract/protocol/Grant.ts"
-import type { Enqueue } from "../../sdk/Handler.ts"
-import { isFinal } from "../../sdk/workflow/Execution.ts"
+import { dismiss, isFinal, isRetained } from "../../sdk/workflow/Execution.ts"
 import * as Overview from "../../sdk/workflow/Overview.ts"
+import * as Rewind from "../../sdk/workflow/Rewind.ts"
 import { isValidName } from "../../sdk/workflow/WorkflowKeys.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as AdminResponse from "../api/AdminResponse.ts"
@@ -14,7 +14,7 @@ import type { RouteRequest } from "../api/AdminRouter.ts"
 import * as Permissions from "../api/Permissions.ts"
 import * as WorkflowSchemas from "../api/WorkflowSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
-import { Jobs } from "../jobs/Jobs.ts"
+import * as NodeEnqueue from "../workflows/NodeEnqueue.ts"
 import * as Owners from "../workflows/Owners.ts"
 import * as WorkflowMetrics from "../workflows/WorkflowMetrics.ts"
 
@@ -64,19 +64,7 @@ const findOwners = Effect.fnUntraced(
         return yield* AdminError.notFound(`no function is named ${name.slice(0, 100)}; run \`shoal functions\``)
       }
     }
-    const jobs = yield* Jobs
-    const runPromise = Effect.runPromiseWith(yield* Effect.context())
-    const enqueue: Enqueue = (target, message, { delayMs, path: url = "" } = {}) => {
-      const id = `job-${globalThis.crypto.getRandomValues(Buffer.alloc(16)).toString("hex")}`
-      const body = Buffer.from(JSON.stringify(message))
-      const request = {
-        url,
-        headers: [["content-length", String(body.length)]] as const,
-        body: body.toString("base64")
-      }
-      return runPromise(Effect.as(jobs.enqueue({ id, function: target, request, delayMs }), id))
-    }
-
+    const enqueue = yield* NodeEnqueue.make
     const isWanted = (own: string, bound: string): boolean =>
       (name ?? own) === own && (namespace ?? bound) === bound && Grant.covers(grant, "functions", own)
     return yield* Owners.find({ isWanted, enqueue })
@@ -182,9 +170,13 @@ const wrongState = (action: string, { id, state }: Overview.Detail): AdminError.
 
 export const cancel = Effect.fnUntraced(function*(request: RouteRequest<"workflows.cancel">) {
   const { detail, owner: { executions, function: name } } = yield* findOne(request)
+  const address = { workflow: detail.workflow, id: detail.id }
+  if (detail.state === "failed" && detail.isDefect === true) {
+    yield* Owners.attempt(() => executions.update(address, (old) => old && dismiss(old)))
+    return toExecution(name, detail)
+  }
   if (isFinal(detail.state) && detail.state !== "cancelled") return yield* wrongState("cancel", detail)
 
-  const address = { workflow: detail.workflow, id: detail.id }
   const hasNoCode = request.payload.force === true || detail.state === "unstarted"
   yield* Owners.attempt(() => hasNoCode ? executions.terminate(address) : executions.interrupt(address, "safe"))
   const after = yield* Owners.attempt(() => Overview.describe(executions, address))
@@ -199,4 +191,25 @@ export const resume = Effect.fnUntraced(function*(request: OneRequest) {
     owner.executions.send({ workflow: detail.workflow, id: detail.id, event: { _tag: "Resume" } })
   )
   return toExecution(owner.function, detail)
+})
+
+export const retry = Effect.fnUntraced(function*(request: RouteRequest<"workflows.retry">) {
+  const { detail, owner: { executions, function: name } } = yield* findOne(request)
+  const address = { workflow: detail.workflow, id: detail.id }
+  const known = yield* Owners.attempt(() => executions.read(address))
+  if (known?.state !== "failed") return yield* wrongState("retry", detail)
+
+  const refuse = (reason: string) =>
+    AdminError.of("execution-state", `cannot retry the execution ${detail.id}, because ${reason}`)
+  if (!isRetained(known)) return yield* refuse("the release that ran it did not keep its steps")
+
+  const isFromStart = request.payload.fromStart === true
+  const { obstacle } = yield* Owners.attempt(() => Rewind.planFor(executions, known))
+  if (obstacle !== undefined && !isFromStart) {
+    return yield* refuse(`${obstacle}. To run all of its steps again, pass --from-start`)
+  }
+
+  const event = { _tag: "Retry", incarnation: known.incarnation, runs: known.runs, isFromStart } as const
+  yield* Owners.attempt(() => executions.send({ ...address, event }))
+  return toExecution(name, detail)
 })

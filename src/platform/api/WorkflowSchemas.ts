@@ -35,7 +35,7 @@ export type Execution = typeof Execution.Type
 export const Step = Schema.Struct({
   kind: Schema.Literals(["activity", "signal", "timer", "child"]),
   name: Schema.String,
-  /** An activity's attempt under `Activity.retry`. */
+  /** An activity's attempt, after its defects and under `Activity.retry`. */
   attempt: Schema.NullOr(Schema.Int),
   at: Schema.String,
   /** When an activity or a child ended, or when a timer fires. */
@@ -67,6 +67,11 @@ export type Detail = typeof Detail.Type
 export const Cancel = Schema.Struct({
   /** Ends it at once, without running its compensations or cancelling its children. */
   force: Schema.optionalKey(Schema.Boolean)
+})
+
+export const Retry = Schema.Struct({
+  /** Runs all of its steps again, instead of continuing from the one that has failed. */
+  fromStart: Schema.optionalKey(Schema.Boolean)
 })
 
 /** To continue, pass `next` as the parameter `after`. */

@@ -79,17 +79,21 @@ const askToCancel = (id: string | undefined): void => {
   changed()
 }
 
-const post = async (verb: "cancel" | "resume", { function: name, id }: WorkflowSchemas.Detail): Promise<void> => {
+const post = async (
+  verb: "cancel" | "resume" | "retry",
+  { function: name, id }: WorkflowSchemas.Detail
+): Promise<void> => {
   const one = { params: { id }, query: { function: name } }
   askToCancel(undefined)
-  const sent = verb === "cancel"
-    ? Client.fetchJson("POST /system/executions/:id/cancel", { ...one, payload: {} })
-    : Client.fetchJson("POST /system/executions/:id/resume", one)
+  const sent = verb === "resume"
+    ? Client.fetchJson("POST /system/executions/:id/resume", one)
+    : Client.fetchJson(`POST /system/executions/:id/${verb}`, { ...one, payload: {} })
   await sent.catch((error: unknown) => Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] }))
   await refresh()
 }
 
 const renderActions = (detail: WorkflowSchemas.Detail): ReadonlyArray<Child> => {
+  if (detail.state === "failed") return [action("Retry", () => void post("retry", detail))]
   if (isFinal(detail.state)) return []
   if (detail.isInterrupted) return [h("span", { class: "trouble" }, "It is being cancelled.")]
   return cancelling === detail.id

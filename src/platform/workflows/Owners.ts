@@ -57,7 +57,7 @@ const open = Effect.fnUntraced(function*(name: string, namespace: string, enqueu
     awaitChange: (request, done) => store.awaitChange({ _tag: "Await", namespace, ...request }, done)
   })
 
-  const executions = new Executions({ name, kv, enqueue, now })
+  const executions = new Executions({ name, namespace, kv, enqueue, now })
   return {
     function: name,
     namespace,

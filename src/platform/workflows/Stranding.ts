@@ -12,6 +12,7 @@ import * as KvNames from "../../contract/protocol/KvNames.ts"
 import * as WorkflowJob from "../../contract/protocol/WorkflowJob.ts"
 import { abridge, pluralize } from "../../os/text/Phrase.ts"
 import * as Overview from "../../sdk/workflow/Overview.ts"
+import { formatMark } from "../../sdk/workflow/Records.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Owners from "./Owners.ts"
@@ -152,6 +153,20 @@ const awaitRecords = Effect.fnUntraced(function*(groups: ReadonlyArray<Group>, v
   return missing
 })
 
+/** A version that 0.11.0 has built cannot continue the executions that a later one has run. */
+const checkFormat = Effect.fnUntraced(function*(groups: ReadonlyArray<Group>, live: Manifest, next: Manifest) {
+  const isCurrent = ({ owner }: Group, { version }: Manifest) =>
+    Effect.map(readHandlers(owner, version), (found) => found?.includes(formatMark) === true)
+  const unreadable = yield* Effect.filter(
+    groups,
+    (group) => Effect.zipWith(isCurrent(group, live), isCurrent(group, next), (was, is) => was && !is)
+  )
+  yield* refuse(unreadable, {
+    cause: "the version was built with an earlier release of Shoal",
+    remedy: "Deploy its code with this release, or keep the live version"
+  })
+})
+
 /** Fails unless `next` runs the workflows of the live version's executions, in the same namespace. */
 export const checkHandlers = Effect.fnUntraced(function*(live: Manifest, next: Manifest, hasStarted: boolean) {
   const groups = yield* findGroups(live, KvNames.namespacesOf(live))
@@ -160,7 +175,7 @@ export const checkHandlers = Effect.fnUntraced(function*(live: Manifest, next: M
     Effect.mapError(({ detail }) => undecided(live.name, detail))
   )
   const owner = missing[0]?.owner
-  if (owner === undefined) return
+  if (owner === undefined) return yield* checkFormat(groups, live, next)
   if (!hasStarted) return yield* undecided(live.name, "no node could start the version to find its workflows")
 
   const stranded = missing.filter((group) => group.owner === owner)

@@ -3,7 +3,8 @@
  * Invariants: every event is in a job before it is applied, and that job is retried until it succeeds. Before it does,
  * the execution has finished, is locked by another job, has a job for its next timer, or waits only for other events. */
 
-export const format = 1
+/** A record of format 1 keeps it until a run takes its lock, because its function may still be that of 0.11.0. */
+export const format = 2
 
 export type Reason = { readonly error: unknown } | { readonly defect: unknown } | { readonly interrupted: true }
 
@@ -37,6 +38,8 @@ export interface Lock {
   readonly token: string
   /** After this time, any job may take it. */
   readonly until: number
+  /** Set if the run before it did not end in order, so that steps may have run without being recorded. */
+  readonly isTakeover?: true | undefined
 }
 
 /** The next timer. */
@@ -57,10 +60,12 @@ export interface Execution {
   readonly since: number
   /** The timers up to this time are due. It never goes back, although the nodes' clocks differ. */
   readonly clock: number
-  /** Its code has finished reacting to the signals and timers up to this time. See `History.horizonOf`. */
-  readonly settled: number
+  /** Only a record that began in format 1 has it. See `Format1`. */
+  readonly settled?: number | undefined
   /** Counts the signals, so that a run can tell whether it has missed one. */
   readonly signals: number
+  /** The size of those signals. */
+  readonly signalBytes?: number | undefined
   /** Counts the resumes and interrupts likewise. */
   readonly resumes: number
   /** Counts all runs. */
@@ -72,6 +77,7 @@ export interface Execution {
   readonly payload?: string | undefined
   /** With `safe`, a run that needs no further step still completes. */
   readonly interrupt?: "safe" | "unsafe" | undefined
+  readonly interruptedAt?: number | undefined
   readonly lock?: Lock | undefined
   /** Why the last run was abandoned. It quotes no data. */
   readonly problem?: string | undefined
@@ -80,8 +86,16 @@ export interface Execution {
   readonly alarm?: Alarm | undefined
   /** Why it is suspended. */
   readonly cause?: Outcome | undefined
-  /** Set once it has a result. It stays `running` until its parents have that, and its entries have been deleted. */
-  readonly end?: { readonly state: FinalState; readonly text?: string | undefined } | undefined
+  /** Set once it has a result. It stays `running` until its parents have that, and its entries are gone or expiring. */
+  readonly end?: End | undefined
+}
+
+export interface End {
+  readonly state: FinalState
+  /** The `Ending`, unless it is large enough for keys of its own. */
+  readonly text?: string | undefined
+  /** Whether it failed with an error that its code does not declare, and no operator has dismissed that. */
+  readonly isDefect?: true | undefined
 }
 
 export type Event =
@@ -91,6 +105,8 @@ export type Event =
   | { readonly _tag: "Signal"; readonly name: string; readonly outcome: Outcome; readonly incarnation?: string }
   | { readonly _tag: "Interrupt"; readonly mode: "safe" | "unsafe"; readonly incarnation: string }
   | { readonly _tag: "Resume" }
+  /** Reopens the execution if it is still the failed one that had this many runs. */
+  | { readonly _tag: "Retry"; readonly incarnation: string; readonly runs: number; readonly isFromStart: boolean }
   | { readonly _tag: "Alarm"; readonly at: number }
   /** Continues a run that has used up its time. */
   | { readonly _tag: "Continue" }
@@ -100,6 +116,8 @@ export type Event =
 /** The body of a `WorkflowJob`. */
 export interface Message extends Address {
   readonly event: Event
+  /** The namespace that has the execution, if the sender knows it. */
+  readonly namespace?: string | undefined
 }
 
 /** How a run ended without a result. */
@@ -107,16 +125,17 @@ export type Pause =
   | { readonly _tag: "Yielded" }
   | {
     readonly _tag: "Waiting"
-    readonly horizon: number
-    /** Whether it has signals beyond the horizon. */
-    readonly isBehind: boolean
+    /** The count of the signals that it has seen. */
+    readonly signals: number
     readonly awaits: ReadonlyArray<string>
     readonly wakeAt: number | undefined
   }
-  | { readonly _tag: "Suspended"; readonly horizon: number; readonly cause: Outcome | undefined }
+  | { readonly _tag: "Suspended"; readonly cause: Outcome | undefined }
 
 export const retentionMs = 7 * 86_400_000
 export const maxParents = 100
+/** The limit on the JSON of an execution's entries, which a run holds in memory. */
+export const maxHistoryBytes = 32 * 1024 * 1024
 /** One commit must be able to delete all of their parts. */
 export const maxEarlySignals = 50
 /** The latest time of a `Date`. A timer at this time never fires. */
@@ -133,7 +152,6 @@ export const create = (incarnation: string, now: number): Execution => ({
   startedAt: now,
   since: now,
   clock: now,
-  settled: now,
   signals: 0,
   resumes: 0,
   runs: 0,
@@ -149,17 +167,16 @@ const wake = (self: Execution, now: number): Execution => self.state === "waitin
 export const start = (self: Execution, payload: string | undefined, now: number): Execution => ({
   ...enter(self, "running", now),
   startedAt: now,
-  settled: Math.max(self.clock, now),
   payload,
   alarm: undefined
 })
 
-/** The new clock is the signal's time, which follows every event that a run may have seen. An unstarted execution is
- * deleted a week after its last signal. */
-export const signal = (self: Execution, now: number): Execution => ({
+/** An unstarted execution is deleted a week after its last signal. */
+export const signal = (self: Execution, bytes: number, now: number): Execution => ({
   ...wake(self, now),
-  clock: Math.max(self.clock, self.settled + 1, now),
+  clock: Math.max(self.clock, (self.settled ?? -1) + 1, now),
   signals: self.signals + 1,
+  signalBytes: (self.signalBytes ?? 0) + bytes,
   alarm: self.state === "unstarted" ? { at: now + retentionMs } : self.alarm
 })
 
@@ -171,7 +188,7 @@ export const resume = (self: Execution, now: number): Execution =>
 export const interrupt = (self: Execution, mode: "safe" | "unsafe", now: number): Execution => {
   const isNew = self.interrupt !== mode && self.interrupt !== "unsafe"
   const resumed = isNew ? resume(self, now) : self
-  return resumed === self ? self : { ...resumed, interrupt: mode }
+  return resumed === self ? self : { ...resumed, interrupt: mode, interruptedAt: self.interruptedAt ?? now }
 }
 
 /** A job waits for at most 30 days, so an alarm that is not due yet needs another. */
@@ -196,7 +213,14 @@ export const claim = (self: Execution, lock: Lock, now: number): Execution => {
 
   const isFree = self.lock === undefined || self.lock.job === lock.job || self.lock.until <= now
   if (self.state !== "running" || self.end !== undefined || !isFree) return armed
-  return { ...armed, lock, clock: Math.max(self.clock, now), runs: self.runs + 1, attempts: self.attempts + 1 }
+  return {
+    ...armed,
+    format,
+    lock: self.lock === undefined ? lock : { ...lock, isTakeover: true },
+    clock: Math.max(self.clock, now),
+    runs: self.runs + 1,
+    attempts: self.attempts + 1
+  }
 }
 
 /** Takes the lock for a job that has not begun, and so has made no attempt yet. */
@@ -210,15 +234,12 @@ export const release = (self: Execution, began: Execution, pause: Pause, now: nu
   const free = { ...self, lock: undefined, attempts: 0, problem: undefined }
   if (pause._tag === "Yielded" || self.resumes !== began.resumes) return free
 
-  const settled = pause.horizon
-  if (pause._tag === "Suspended") {
-    return { ...enter(free, "suspended", now), settled, cause: pause.cause, alarm: undefined }
-  }
+  if (pause._tag === "Suspended") return { ...enter(free, "suspended", now), cause: pause.cause, alarm: undefined }
 
-  const { awaits, isBehind, wakeAt: at } = pause
+  const { awaits, signals, wakeAt: at } = pause
   const next = at === undefined || at >= never ? undefined : { at }
-  const paused = { ...free, settled, alarm: self.alarm?.at === at ? self.alarm : next }
-  const hasEvent = isBehind || self.signals !== began.signals || (at ?? Infinity) <= Math.max(self.clock, now)
+  const paused = { ...free, alarm: self.alarm?.at === at ? self.alarm : next }
+  const hasEvent = self.signals !== signals || (at ?? Infinity) <= Math.max(self.clock, now)
   return hasEvent ? paused : { ...enter(paused, "waiting", now), awaits }
 }
 
@@ -230,20 +251,38 @@ export const abandon = (self: Execution, problem: string, now: number): Executio
   lock: self.lock && { ...self.lock, until: now }
 })
 
-export const end = (self: Execution, state: FinalState, text: string | undefined): Execution => ({
-  ...self,
-  end: { state, text },
-  attempts: 0,
-  payload: undefined,
-  lock: undefined,
-  problem: undefined,
-  alarm: undefined
+/** Whether an execution keeps its entries and its payload after its end, so that it can be retried. */
+export const isRetained = (self: Execution): boolean => self.end?.state === "failed" && self.format === format
+
+export const end = (self: Execution, result: Outcome, text: string | undefined): Execution => {
+  const state = stateOf(result)
+  const isDefect = "reasons" in result && result.reasons.some((reason) => "defect" in reason)
+  return {
+    ...self,
+    end: { state, text, isDefect: isDefect ? true : undefined },
+    attempts: 0,
+    payload: state === "failed" ? self.payload : undefined,
+    lock: undefined,
+    problem: undefined,
+    alarm: undefined
+  }
+}
+
+/** Lets a failed execution continue. */
+export const reopen = (self: Execution, now: number): Execution => ({
+  ...enter(self, "running", now),
+  end: undefined,
+  parents: []
 })
+
+/** Stops reporting an execution's defect. */
+export const dismiss = (self: Execution): Execution =>
+  self.end?.isDefect === true ? { ...self, end: { ...self.end, isDefect: undefined } } : self
 
 export const close = (self: Execution, now: number): Execution =>
   self.end === undefined ? self : enter(self, self.end.state, now)
 
-export const stateOf = (outcome: Outcome): FinalState => {
+const stateOf = (outcome: Outcome): FinalState => {
   if (!("reasons" in outcome)) return "succeeded"
   return outcome.reasons.every((reason) => "interrupted" in reason) ? "cancelled" : "failed"
 }

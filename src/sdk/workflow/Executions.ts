@@ -3,22 +3,25 @@
  * The queue and the store cannot commit together. Each event is therefore enqueued first, and its job applies it, which
  * is safe to repeat. Its sender applies it too, because a backup has no jobs. */
 import * as WorkflowJob from "../../contract/protocol/WorkflowJob.ts"
-import type { Cancel, Enqueue } from "../Handler.ts"
+import type { Cancel, Enqueue, EnqueueOptions } from "../Handler.ts"
 import { KvError } from "../kv/KvError.ts"
 import type { Transaction, Transactional } from "../kv/Namespace.ts"
 import * as Execution from "./Execution.ts"
 import * as History from "./History.ts"
-import { checkSize, type Loaded, Records } from "./Records.ts"
+import { checkSize, LimitError, type Loaded, maxWrites, Records, retainedSeconds } from "./Records.ts"
 import { Reservations } from "./Reservations.ts"
 import { isValidName, maxNameBytes } from "./WorkflowKeys.ts"
 
 type Stored = Execution.Execution | undefined
+type Once = Pick<EnqueueOptions, "idempotencyKey" | "onDuplicate">
 type Signal = Extract<Execution.Event, { readonly _tag: "Signal" }>
 
 export interface Options {
   /** The function's name. */
   readonly name: string
   readonly kv: Transactional
+  /** The name of the namespace of `kv`, if it is known. */
+  readonly namespace?: string | undefined
   readonly enqueue: Enqueue
   readonly cancel?: Cancel | undefined
   /** In Unix milliseconds. */
@@ -35,8 +38,6 @@ const maxDelayMs = 30 * 86_400_000
 /** Each step reads the record, so it keeps only small values. */
 const maxInlinePayload = 2048
 const maxInlineEnding = 6000
-/** Leaves room for a commit's other writes. */
-const maxDeletions = 900
 
 export const checkAddress = ({ id, workflow }: Execution.Address): void => {
   if (isValidName(workflow) && isValidName(id)) return
@@ -52,36 +53,59 @@ export const checkEvent = (event: Execution.Event): void => {
   checkSize("a deferred's result", JSON.stringify(event.outcome))
 }
 
+/** Whether an execution that has no run is still as it was. */
+export const isSame = (current: Stored, known: Execution.Execution): current is Execution.Execution =>
+  current?.incarnation === known.incarnation && current.runs === known.runs && current.state === known.state &&
+  current.end?.state === known.end?.state
+
 const hasStarted = (execution: Stored): boolean => execution !== undefined && execution.state !== "unstarted"
+
+const isResultOfChild = ({ incarnation }: Signal): boolean => incarnation !== undefined
+
+const findRefusal = (
+  { end, signalBytes = 0, signals, state }: Execution.Execution,
+  { outcome }: Signal
+): LimitError | undefined => {
+  if (state === "unstarted" && signals >= Execution.maxEarlySignals) {
+    return new LimitError(`an execution takes ${Execution.maxEarlySignals} signals before its start`)
+  }
+  const isFull = end === undefined && signalBytes + JSON.stringify(outcome).length > Execution.maxHistoryBytes
+  return isFull ? new LimitError(`an execution's signals exceed ${Execution.maxHistoryBytes} bytes`) : undefined
+}
 
 const attach = (execution: Execution.Execution, parent: Execution.Reference): Execution.Execution => {
   const { end, parents } = execution
   if (end !== undefined || parents.some(({ incarnation }) => incarnation === parent.incarnation)) return execution
   if (parents.length < Execution.maxParents) return { ...execution, parents: [...parents, parent] }
-  throw new KvError("too-large", `at most ${Execution.maxParents} workflows can wait for one execution`)
+  throw new LimitError(`at most ${Execution.maxParents} workflows can wait for one execution`)
 }
 
 export class Executions extends Records {
   readonly now: () => number
+  readonly namespace: string | undefined
   readonly reservations: Reservations = new Reservations()
   readonly #options: Options
 
   constructor(options: Options) {
     super(options.kv, options.name)
     this.now = options.now
+    this.namespace = options.namespace
     this.#options = options
   }
 
   /** Delivers an event at the time `at`, or earlier if that is too far off for the queue. */
-  async enqueue({ event, id, workflow }: Execution.Message, at = 0, idempotencyKey?: string): Promise<string> {
+  async enqueue({ event, id, workflow }: Execution.Message, at = 0, once: Once = {}): Promise<string> {
     const delayMs = Math.max(0, Math.min(maxDelayMs, at - this.now()))
-    const options = { path: WorkflowJob.path, delayMs, idempotencyKey }
-    return await this.#options.enqueue(this.#options.name, { workflow, id, event }, options)
+    const options = { path: WorkflowJob.path, delayMs, ...once }
+    return await this.#options.enqueue(this.#options.name, { workflow, id, event, namespace: this.namespace }, options)
   }
 
   /** Returns the job's ID. It is safe to repeat. */
-  arm({ id, workflow }: Execution.Address, { at, key }: Execution.Alarm): Promise<string> {
-    return this.enqueue({ workflow, id, event: { _tag: "Alarm", at } }, at, key && `alarm/${key}`)
+  arm({ id, workflow }: Execution.Address, { at, key }: Execution.Alarm, once?: Once): Promise<string> {
+    return this.enqueue({ workflow, id, event: { _tag: "Alarm", at } }, at, {
+      idempotencyKey: key && `alarm/${key}`,
+      ...once
+    })
   }
 
   /** Removes the job of a timer that has lost its race, which could otherwise wait for a month. */
@@ -104,9 +128,15 @@ export class Executions extends Records {
         return Execution.ring(old, event.at, now)
       case "Recover":
         return Execution.recover(old)
+      case "Retry":
       case "Continue":
         return old
     }
+  }
+
+  /** Returns a new execution in place of a failed one. */
+  restart(payload: string, tx: Transaction): Execution.Execution {
+    return this.#start(undefined, payload, tx)
   }
 
   #create(): Execution.Execution {
@@ -123,29 +153,43 @@ export class Executions extends Records {
     return Execution.start(execution, undefined, this.now())
   }
 
-  async #signal(old: Stored, { incarnation, name, outcome }: Signal, tx: Transaction): Promise<Stored> {
+  async #signal(old: Stored, event: Signal, tx: Transaction): Promise<Stored> {
+    const { incarnation, name, outcome } = event
     const isForAnother = incarnation !== undefined && incarnation !== old?.incarnation
     if (isForAnother || old?.end !== undefined) return old
 
     const execution = old ?? this.#create()
     const entry: History.Entry = { kind: "signal", name, at: this.now(), outcome }
     if (await this.hasEntry(tx, execution.incarnation, History.idOf(entry))) return old
-    if (execution.state === "unstarted" && execution.signals >= Execution.maxEarlySignals) {
-      throw new KvError("overloaded", `an execution takes ${Execution.maxEarlySignals} signals before its start`)
-    }
 
-    this.putEntry(tx, execution.incarnation, entry)
-    return Execution.signal(execution, this.now())
+    // A parent must get some result, or it would wait forever.
+    const refusal = findRefusal(execution, event)
+    if (refusal !== undefined && !isResultOfChild(event)) throw refusal
+    const defect = { name: refusal?.name, message: refusal?.message }
+    const stored = refusal === undefined ? entry : { ...entry, outcome: { reasons: [{ defect }] } }
+    const text = JSON.stringify(stored)
+    this.putEntry(tx, execution.incarnation, stored, text)
+    return Execution.signal(execution, Buffer.byteLength(text), this.now())
   }
 
-  /** Resolves once the event is in a job, and in the store. A resume must apply only once, so its job alone does that. */
+  /** Resolves once the event is in a job, and in the store. A resume or a retry is left to its job. */
   async send(message: Execution.Message): Promise<void> {
     const { event } = message
     checkAddress(message)
     checkEvent(event)
 
+    if (event._tag === "Signal" && !isResultOfChild(event)) {
+      const known = await this.read(message)
+      const refusal = known && findRefusal(known, event)
+      const isRepeat = () =>
+        this.hasEntry(this.kv, known?.incarnation ?? "", History.idOf({ kind: "signal", name: event.name }))
+      if (refusal !== undefined && !await isRepeat()) throw refusal
+    }
+
     await this.enqueue(message)
-    if (event._tag !== "Resume") await this.update(message, (old, tx) => this.apply(old, event, tx))
+    if (event._tag !== "Resume" && event._tag !== "Retry") {
+      await this.update(message, (old, tx) => this.apply(old, event, tx))
+    }
   }
 
   /** Starts an execution unless it has started already. A `parent` will get its result as a signal. */
@@ -199,16 +243,16 @@ export class Executions extends Records {
   ): Execution.Execution {
     const text = JSON.stringify({ result, ...History.toTimeline(loaded.entries) } satisfies History.Ending)
     const isInline = text.length <= maxInlineEnding
-    const closes = isComplete && old.parents.length === 0 && loaded.keys.length <= maxDeletions
+    const ended = Execution.end(old, result, isInline ? text : undefined)
+    const isSmall = old.parents.length === 0 && loaded.keys.length <= maxWrites
+    const closes = isComplete && isSmall && !Execution.isRetained(ended)
     if (!isInline) this.putEnding(tx, old.incarnation, text, closes)
-
-    const ended = Execution.end(old, Execution.stateOf(result), isInline ? text : undefined)
     if (!closes) return ended
     for (const key of loaded.keys) tx.delete(key)
     return Execution.close(ended, this.now())
   }
 
-  /** Sends an ended execution's result to its parents, deletes its entries, and lets it expire. It is safe to repeat. */
+  /** Sends an ended execution's result to its parents, and lets it expire. Only a failed one keeps its entries. It is safe to repeat. */
   async close(address: Execution.Address, execution: Execution.Execution): Promise<void> {
     const { end, incarnation, parents } = execution
     const ending = await this.readEnding(execution)
@@ -218,16 +262,30 @@ export class Executions extends Records {
       const name = History.nameOfChild(address)
       await this.send({ workflow, id, event: { _tag: "Signal", name, outcome: ending.result, incarnation } })
     }
-    for (let isEmpty = false; !isEmpty;) {
-      const page = await this.kv.list({ prefix: this.keys.entries(incarnation), limit: maxDeletions, consistent: true })
-      await this.kv.transaction((tx) => page.keys.forEach(({ name }) => tx.delete(name)))
-      isEmpty = page.list_complete
-    }
+    await this.rewrite(address, execution, Execution.isRetained(execution) ? retainedSeconds : 0)
     await this.update(address, (old, tx) => {
-      if (old?.incarnation !== incarnation || Execution.isFinal(old.state)) return old
+      if (!isSame(old, execution)) return old
       if (end?.text === undefined) this.putEnding(tx, incarnation, JSON.stringify(ending), true)
       return Execution.close(old, this.now())
     })
+  }
+
+  /** Gives the entries of an ended execution a lifetime in seconds. Zero deletes them. */
+  async rewrite(
+    address: Execution.Address,
+    execution: Execution.Execution,
+    expirationTtl: number | undefined
+  ): Promise<void> {
+    const prefix = this.keys.entries(execution.incarnation)
+    for await (const keys of this.pages(prefix, expirationTtl === 0 ? undefined : "text")) {
+      await this.update(address, (old, tx) => {
+        for (const { name, value } of isSame(old, execution) ? keys : []) {
+          if (expirationTtl === 0) tx.delete(name)
+          else tx.put(name, String(value), { expirationTtl })
+        }
+        return old
+      })
+    }
   }
 
   /** Deletes an execution that has had signals, but no start. One that has changed meanwhile is kept, and returned. */

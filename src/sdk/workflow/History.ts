@@ -1,35 +1,67 @@
 /** The entries that an execution records, and the timeline that operators see. PURE. */
-import type { Address, Execution, Outcome } from "./Execution.ts"
+import type { Address, Outcome } from "./Execution.ts"
 
-/** - `payload`: the start, if its payload is large.
- * - `activity`, `signal`: a result. The first one for a name stands.
- * - `timeout`: the body has interrupted an activity, and gone on without it.
- * - `timer`: a deadline.
+/** These kinds are outcomes, which a replay hands to the body in the order of their positions:
+ * - `activity`: one try of a step.
+ * - `wait`: a wait has ended, with a signal or at its deadline.
  * - `child`: the child has been started. Its result is a signal with the same name.
- * - `sent`: a signal has been sent to another execution.
- * - `failure`: the body has failed or been interrupted, so compensations may have run. No replay can undo that. */
-export interface Entry {
-  readonly kind: "payload" | "activity" | "timeout" | "signal" | "timer" | "child" | "sent" | "failure"
+ * - `sent`: another execution has been signalled, interrupted, resumed or polled.
+ * - `failure`: the body has failed or been cancelled, so compensations may have run. No replay can undo that.
+ *
+ * These are notes:
+ * - `payload`: the start, if its payload is large.
+ * - `signal`: it has arrived. The first one for a name stands.
+ * - `timer`: a wait's deadline.
+ * - `undo`: the step with this ID has a compensation.
+ * - `timeout`: the body has interrupted the step or wait with this ID, and gone on without it. */
+export type Kind =
+  | "activity"
+  | "wait"
+  | "child"
+  | "sent"
+  | "failure"
+  | "payload"
+  | "signal"
+  | "timer"
+  | "undo"
+  | "timeout"
+
+/** Identifies an entry. */
+export interface Name {
+  readonly kind: Kind
   readonly name: string
   /** The attempt of `Activity.retry`. For a child, 0 means that its result is discarded. */
   readonly attempt?: number | undefined
+  /** Tells repeated names apart, starting at 1. */
+  readonly count?: number | undefined
+  /** The number of earlier tries that have failed with a defect. */
+  readonly retries?: number | undefined
+  /** The ID of the activity that it is part of. */
+  readonly parent?: string | undefined
+}
+
+export interface Entry extends Name {
+  /** When it began. For a wait, when its signal arrived or its deadline passed. */
   readonly at: number
-  /** When an activity ended, when a timer fires, or the horizon of a failure. */
+  /** When an outcome was stored, or when a timer fires. */
   readonly until?: number | undefined
-  /** The job whose logs it has. A signal from outside has none. */
+  /** The job whose logs it has. A signal has none. */
   readonly callId?: string | undefined
-  /** Orders the entries of one millisecond. */
   readonly position?: number | undefined
   readonly outcome?: Outcome | undefined
+  /** When a failed step is tried again. It is stored, so that a new policy cannot change a replay. */
+  readonly retryAt?: number | undefined
+  /** The name of the signal that has ended a wait. */
+  readonly signal?: string | undefined
+  /** The number of compensations up to this one. */
+  readonly number?: number | undefined
   /** The child to interrupt along with this execution. */
   readonly linked?: Address | undefined
-  /** Marks an activity or a child inside another activity, a race or a compensation. A replay of the body may skip it. */
-  readonly isInner?: true | undefined
 }
 
 /** An entry without its data. */
-export interface Step extends Omit<Entry, "isInner" | "kind" | "linked" | "outcome" | "position"> {
-  readonly kind: Exclude<Entry["kind"], "failure" | "payload" | "sent" | "timeout">
+export interface Step extends Pick<Entry, "at" | "attempt" | "callId" | "name" | "until"> {
+  readonly kind: "activity" | "child" | "signal" | "timer"
   readonly error?: string | undefined
 }
 
@@ -41,34 +73,38 @@ export interface Ending {
   readonly omitted: number
 }
 
+export type Entries = ReadonlyMap<string, Entry>
+
 const maxSteps = 1000
 const maxNameLength = 100
-const maxOrderedResults = 16
+const outcomeKinds: ReadonlyArray<Kind> = ["activity", "wait", "child", "sent", "failure"]
+const shownKinds: ReadonlyArray<Kind> = ["activity", "child", "signal", "timer"]
 
-export const idOf = ({ attempt = 1, kind, name }: Pick<Entry, "attempt" | "kind" | "name">): string =>
-  `${kind}/${attempt}/${name}`
+export const failure: Name = { kind: "failure", name: "" }
+
+export const idOf = ({ attempt = 1, count = 1, kind, name, parent, retries = 0 }: Name): string => {
+  const isFirst = count === 1 && retries === 0 && parent === undefined
+  return `${kind}/${isFirst ? attempt : JSON.stringify([attempt, count, retries, parent])}/${name}`
+}
+
+export const isOutcome = ({ kind }: Name): boolean => outcomeKinds.includes(kind)
+
+export const hasFailed = ({ outcome }: Entry): boolean => outcome !== undefined && "reasons" in outcome
+
+export const byPosition = (a: Entry, b: Entry): number => (a.position ?? 0) - (b.position ?? 0)
 
 export const nameOfChild = ({ id, workflow }: Address): string => `${workflow}/${id}`
 
-type Entries = ReadonlyMap<string, Entry>
+/** Numbers the steps of one body or activity that have the same name. */
+export class Counter {
+  readonly #counts = new Map<string, number>()
 
-export const isResultOfChild = (entries: Entries, { kind, name }: Entry): boolean =>
-  kind === "signal" && entries.has(idOf({ kind: "child", name }))
-
-export const isBeyond = (horizon: number, { at, callId, kind }: Entry): boolean =>
-  kind === "signal" && callId === undefined && at > horizon
-
-/** Returns the time up to which a run sees signals and timers. After a delay, several may be ready, and a race between
- * them would go by the order of its branches. Each run therefore sees only the next one, except that it takes
- * a flood of children's results at once. */
-export const horizonOf = ({ alarm, clock, settled }: Execution, entries: Entries): number => {
-  const timer = alarm?.at ?? Infinity
-  const signals = [...entries.values()].filter((entry) => isBeyond(settled, entry) && entry.at < timer)
-    .sort((a, b) => a.at - b.at)
-  const other = signals.findIndex((entry) => !isResultOfChild(entries, entry))
-  const results = other < 0 ? signals.length : other
-  const last = signals[results > maxOrderedResults ? results - 1 : 0]
-  return last?.at ?? (timer <= clock ? Math.max(settled, timer) : settled)
+  next(name: Name): Name {
+    const id = idOf(name)
+    const count = (this.#counts.get(id) ?? 0) + 1
+    this.#counts.set(id, count)
+    return { ...name, count }
+  }
 }
 
 const nameOfError = (error: unknown, field: "_tag" | "name"): string => {
@@ -84,24 +120,26 @@ export const describeError = (outcome: Outcome | undefined): string | undefined 
   return "error" in reason ? nameOfError(reason.error, "_tag") : `defect: ${nameOfError(reason.defect, "name")}`
 }
 
+export const abridge = (name: string): string => name.slice(0, maxNameLength).toWellFormed()
+
 /** Lists the latest entries in order. A child's step ends with its result. */
 export const toTimeline = (entries: Entries): Omit<Ending, "result"> => {
   const isShown = (entry: Entry): entry is Entry & Pick<Step, "kind"> =>
-    !["failure", "payload", "sent", "timeout"].includes(entry.kind) && !isResultOfChild(entries, entry)
+    shownKinds.includes(entry.kind) && !(entry.kind === "signal" && entries.has(idOf({ ...entry, kind: "child" })))
   const shown = [...entries.values()].filter(isShown)
     .sort((a, b) => a.at - b.at || (a.position ?? Infinity) - (b.position ?? Infinity) || 0)
 
   const steps = shown.slice(-maxSteps).map(
-    ({ isInner: _isInner, linked: _linked, outcome, position: _position, ...entry }): Step => {
-      const result = entry.kind === "child" ? entries.get(idOf({ kind: "signal", name: entry.name })) : undefined
-      const name = entry.name.slice(0, maxNameLength).toWellFormed()
-      const attempt = entry.kind === "activity" ? entry.attempt : undefined
+    ({ at, attempt = 1, callId, kind, name, outcome, retries = 0, until }): Step => {
+      const result = kind === "child" ? entries.get(idOf({ kind: "signal", name })) : undefined
       return {
-        ...entry,
-        name,
-        attempt,
-        until: entry.until ?? result?.at,
-        error: describeError(outcome ?? result?.outcome)
+        kind,
+        name: abridge(name),
+        attempt: kind === "activity" ? attempt + retries : undefined,
+        at,
+        until: kind === "child" ? result?.at : until,
+        callId,
+        error: describeError(result?.outcome ?? outcome)
       }
     }
   )

@@ -1,38 +1,34 @@
-/** Validates the body of a `WorkflowJob`. A job that kept failing would be retried for good. */
-import * as Schema from "effect/Schema"
-import type { Message } from "./Execution.ts"
+/** Validates the body of a `WorkflowJob`. A job that kept failing would be retried for good.
+ *
+ * It uses no `Schema`, so that a function without Effect can have workflows. */
+import type { Event, Message } from "./Execution.ts"
 import { checkAddress, checkEvent } from "./Executions.ts"
 
-const makeSchema = () => {
-  const reason = Schema.Union([
-    Schema.Struct({ error: Schema.Unknown }),
-    Schema.Struct({ defect: Schema.Unknown }),
-    Schema.Struct({ interrupted: Schema.Literal(true) })
-  ])
-  const outcome = Schema.Union([
-    Schema.Struct({ reasons: Schema.Array(reason) }),
-    Schema.Struct({ value: Schema.optionalKey(Schema.Unknown) })
-  ])
-  const event = Schema.Union([
-    Schema.TaggedStruct("Start", { payload: Schema.String, reservation: Schema.optionalKey(Schema.String) }),
-    Schema.TaggedStruct("Signal", { name: Schema.String, outcome, incarnation: Schema.optionalKey(Schema.String) }),
-    Schema.TaggedStruct("Interrupt", { mode: Schema.Literals(["safe", "unsafe"]), incarnation: Schema.String }),
-    Schema.TaggedStruct("Alarm", { at: Schema.Finite }),
-    Schema.TaggedStruct("Resume", {}),
-    Schema.TaggedStruct("Continue", {}),
-    Schema.TaggedStruct("Recover", {})
-  ])
-  return Schema.fromJsonString(Schema.Struct({ workflow: Schema.String, id: Schema.String, event }))
+type Fields = Readonly<Record<string, unknown>>
+
+const isText = (value: unknown): boolean => typeof value === "string"
+
+const isOutcome = (value: unknown): boolean => {
+  if (typeof value !== "object" || value === null) return false
+  return !("reasons" in value) || (Array.isArray(value.reasons) && value.reasons.every((each) => Object(each) === each))
 }
 
-/** It is built on first use, so that a function without workflows can drop it from its bundle. */
-let schema: ReturnType<typeof makeSchema> | undefined
+const checks: Readonly<Record<Event["_tag"], (fields: Fields) => boolean>> = {
+  Start: ({ payload }) => isText(payload),
+  Signal: ({ name, outcome }) => isText(name) && isOutcome(outcome),
+  Interrupt: ({ incarnation, mode }) => isText(incarnation) && (mode === "safe" || mode === "unsafe"),
+  Retry: ({ incarnation, runs }) => isText(incarnation) && Number.isInteger(runs),
+  Alarm: ({ at }) => Number.isFinite(at),
+  Resume: () => true,
+  Continue: () => true,
+  Recover: () => true
+}
 
 /** Returns undefined for an invalid body. */
 export const decode = (text: string): Message | undefined => {
-  schema ??= makeSchema()
   try {
-    const message = Schema.decodeSync(schema)(text)
+    const message: Message = JSON.parse(text)
+    if (!Object.hasOwn(checks, message.event._tag) || !checks[message.event._tag](message.event)) return undefined
     checkAddress(message)
     checkEvent(message.event)
     return message

@@ -174,6 +174,13 @@ const pruneIndex = async (executions: Executions, cursor: string | undefined): P
   return { count: 0, cursor: page.cursor ?? recordsCursor }
 }
 
+/** The timer's own job stands, unless it has run already, as before a restore. */
+const rearm = async (executions: Executions, address: Execution.Address, alarm: Execution.Alarm): Promise<void> => {
+  let hasRun = false
+  await executions.arm(address, alarm, { onDuplicate: (state) => hasRun = state !== "waiting" })
+  if (hasRun) await executions.arm(address, { at: alarm.at })
+}
+
 /** Enqueues the jobs that one page of executions would have, in case those are lost. It is safe to repeat. It goes by
  * the records, because an execution that moves in the index could slip between two pages. */
 export const wake = async (executions: Executions, { cursor }: Pick<Query, "cursor">): Promise<Woken> => {
@@ -189,7 +196,7 @@ export const wake = async (executions: Executions, { cursor }: Pick<Query, "curs
   })
   await inBatches(open, async ({ execution: { alarm, state }, ...address }) => {
     if (state === "running") await executions.enqueue({ ...address, event: { _tag: "Recover" } })
-    else if (alarm !== undefined) await executions.arm(address, { at: alarm.at })
+    else if (alarm !== undefined) await rearm(executions, address, alarm)
   })
 
   const last = page.list_complete

@@ -1,7 +1,7 @@
 /** Reads and writes a function's workflow keys. One transaction changes an execution with its entries, its index and the
  * counts, so they always agree, also in a backup. Operations reject with `KvError`. */
 import { KvError } from "../kv/KvError.ts"
-import type { Transaction, Transactional } from "../kv/Namespace.ts"
+import type { Key, Transaction, Transactional } from "../kv/Namespace.ts"
 import * as Execution from "./Execution.ts"
 import * as History from "./History.ts"
 import { summarize, WorkflowKeys } from "./WorkflowKeys.ts"
@@ -12,24 +12,40 @@ export interface Loaded {
   readonly entries: Map<string, History.Entry>
   /** The keys of their parts. */
   readonly keys: Array<string>
+  /** The size of their JSON. */
+  bytes: number
 }
 
 /** A transaction's values have up to 64 KiB, and a code point takes up to four bytes. */
 const parts = /[^]{1,16384}/gu
 /** The limit on the JSON of a payload, a result or a signal. */
 export const maxValueBytes = 256 * 1024
+/** Leaves room for a commit's other writes. */
+export const maxWrites = 900
+/** The keys of a finished execution last a little longer than the record that refers to them. */
+export const retainedSeconds = Execution.retentionMs / 1000 + 3600
 const maxVersions = 20
 const reuseSeconds = 60
+/** The limit of one `get`. */
+const maxKeysPerRead = 100
+
+/** A payload, a result, a signal or a history exceeds a limit of workflows. Nothing has changed. */
+export class LimitError extends Error {
+  override readonly name: string = "WorkflowLimitError"
+}
+
+/** Is listed among the workflows of a version that can run today's format. */
+export const formatMark = `.format/${Execution.format}`
 
 export const checkSize = (subject: string, text: string): string => {
   if (Buffer.byteLength(text) <= maxValueBytes) return text
   const advice = "store the data elsewhere, and pass a reference"
-  throw new KvError("too-large", `${subject} exceeds the limit of ${maxValueBytes} bytes as JSON: ${advice}`)
+  throw new LimitError(`${subject} exceeds the limit of ${maxValueBytes} bytes as JSON: ${advice}`)
 }
 
 export const parse = (text: string | null): Stored => {
   const execution: Stored = text === null ? undefined : JSON.parse(text)
-  if (execution === undefined || execution.format === Execution.format) return execution
+  if (execution === undefined || execution.format <= Execution.format) return execution
   throw new KvError("invalid", `the execution has format ${execution.format}: deploy with a later release of Shoal`)
 }
 
@@ -41,6 +57,20 @@ const putParts = (tx: Transaction, prefix: string, text: string, expirationTtl?:
     tx.put(partKey(prefix, index), part, { expirationTtl })
     return partKey(prefix, index)
   })
+
+/** Joins values by the directory of their keys. An entry that was written between two pages of a listing lacks its first
+ * parts, and is left for the next one. */
+const addParts = (loaded: Loaded, keys: ReadonlyArray<Key>): void => {
+  for (const [prefix, group] of Map.groupBy(keys, ({ name }) => name.slice(0, name.lastIndexOf("/") + 1))) {
+    if (group[0]?.name !== partKey(prefix, 0)) continue
+
+    const text = group.map(({ value }) => value).join("")
+    const entry: History.Entry = JSON.parse(text)
+    loaded.entries.set(History.idOf(entry), entry)
+    loaded.keys.push(...group.map(({ name }) => name))
+    loaded.bytes += Buffer.byteLength(text)
+  }
+}
 
 export class Records {
   readonly kv: Transactional
@@ -94,9 +124,14 @@ export class Records {
     }
     if (next === undefined || nextIndex === undefined) return tx.delete(keys.execution(address))
 
-    const expirationTtl = Execution.isFinal(next.state) ? Execution.retentionMs / 1000 : undefined
-    tx.put(keys.execution(address), JSON.stringify(next), { expirationTtl })
-    tx.put(nextIndex, "", { expirationTtl, metadata: summarize(next) })
+    // A change to a finished execution does not extend its life.
+    const isFinal = Execution.isFinal(next.state)
+    const expiration = isFinal && old?.state === next.state ? (next.since + Execution.retentionMs) / 1000 : undefined
+    const lifetime = isFinal && expiration === undefined
+      ? { expirationTtl: Execution.retentionMs / 1000 }
+      : { expiration }
+    tx.put(keys.execution(address), JSON.stringify(next), lifetime)
+    tx.put(nextIndex, "", { ...lifetime, metadata: summarize(next) })
   }
 
   #prefixOf(incarnation: string, id: string): string {
@@ -109,43 +144,65 @@ export class Records {
   }
 
   /** Returns its keys. */
-  putEntry(tx: Transaction, incarnation: string, entry: History.Entry): ReadonlyArray<string> {
-    return putParts(tx, this.#prefixOf(incarnation, History.idOf(entry)), JSON.stringify(entry))
+  putEntry(
+    tx: Transaction,
+    incarnation: string,
+    entry: History.Entry,
+    text = JSON.stringify(entry)
+  ): ReadonlyArray<string> {
+    return putParts(tx, this.#prefixOf(incarnation, History.idOf(entry)), text)
   }
 
-  /** Joins the values under a prefix, by the directory of their keys. */
-  async #readParts(prefix: string): Promise<{ readonly keys: Array<string>; readonly texts: ReadonlyArray<string> }> {
-    const keys: Array<string> = []
-    const texts = new Map<string, string>()
+  deleteEntry(tx: Transaction, incarnation: string, entry: History.Entry): void {
+    const prefix = this.#prefixOf(incarnation, History.idOf(entry))
+    JSON.stringify(entry).match(parts)?.forEach((_, index) => tx.delete(partKey(prefix, index)))
+  }
+
+  /** Lists the keys under a prefix, a page at a time. A page's values fit in one commit. */
+  async *pages(prefix: string, values?: "text"): AsyncGenerator<ReadonlyArray<Key>> {
     let cursor: string | undefined
     do {
-      const page = await this.kv.list({ prefix, cursor, values: "text", consistent: true })
-      for (const { name, value } of page.keys) {
-        const directory = name.slice(0, name.lastIndexOf("/"))
-        // An entry that was written between two pages lacks its first parts. It has also counted as a signal.
-        const before = name === partKey(`${directory}/`, 0) ? "" : texts.get(directory)
-        if (before !== undefined) texts.set(directory, before + String(value))
-        keys.push(name)
-      }
+      const page = await this.kv.list({ prefix, cursor, values, limit: maxWrites, consistent: true })
+      yield page.keys
       cursor = page.cursor
     } while (cursor !== undefined)
-    return { keys, texts: [...texts.values()] }
   }
 
   async load(incarnation: string): Promise<Loaded> {
-    const { keys, texts } = await this.#readParts(this.keys.entries(incarnation))
-    const entries = texts.map((text): History.Entry => JSON.parse(text))
-    return { keys, entries: new Map(entries.map((entry) => [History.idOf(entry), entry])) }
+    const loaded: Loaded = { entries: new Map(), keys: [], bytes: 0 }
+    addParts(loaded, (await Array.fromAsync(this.pages(this.keys.entries(incarnation), "text"))).flat())
+    return loaded
   }
 
-  /** With `expires`, it lasts a little longer than the record that refers to it. */
+  /** Adds the entries that others have written since, without reading the rest again. */
+  async loadMore(incarnation: string, loaded: Loaded): Promise<void> {
+    const known = new Set(loaded.keys)
+    const listed = (await Array.fromAsync(this.pages(this.keys.entries(incarnation)))).flat()
+    const names = listed.flatMap(({ name }) => known.has(name) ? [] : name)
+    const found: Array<Key> = []
+    for (let at = 0; at < names.length; at += maxKeysPerRead) {
+      const values = await this.kv.get(names.slice(at, at + maxKeysPerRead), { consistent: true })
+      for (const [name, value] of values) if (value !== null) found.push({ name, value })
+    }
+    addParts(loaded, found)
+  }
+
   putEnding(tx: Transaction, incarnation: string, text: string, expires: boolean): void {
-    putParts(tx, this.keys.end(incarnation), text, expires ? Execution.retentionMs / 1000 + 60 : undefined)
+    putParts(tx, this.keys.end(incarnation), text, expires ? retainedSeconds : undefined)
+  }
+
+  /** Returns the payload's JSON. An execution that has ended has one only if it has failed. */
+  findPayload({ payload }: Execution.Execution, { entries }: Loaded): string | undefined {
+    const outcome = entries.get(History.idOf({ kind: "payload", name: "" }))?.outcome
+    return payload ?? (outcome !== undefined && "value" in outcome ? JSON.stringify(outcome.value) : undefined)
   }
 
   async readEnding({ end, incarnation }: Execution.Execution): Promise<History.Ending | undefined> {
     if (end === undefined) return undefined
-    return JSON.parse(end.text ?? (await this.#readParts(this.keys.end(incarnation))).texts.join(""))
+    if (end.text !== undefined) return JSON.parse(end.text)
+
+    const pages = await Array.fromAsync(this.pages(this.keys.end(incarnation), "text"))
+    return JSON.parse(pages.flat().map(({ value }) => value).join(""))
   }
 
   /** Records that a version has a workflow's handler, so that `shoal doctor` can tell when the live one lacks it. */
@@ -157,7 +214,7 @@ export class Records {
     await this.kv.update(this.keys.handlers, (text) => {
       const known = toHandlers(text)
       const others = [...known].filter(([each]) => each !== version).slice(1 - maxVersions)
-      return JSON.stringify([...others, [version, [...new Set([...known.get(version) ?? [], workflow])]]])
+      return JSON.stringify([...others, [version, [...new Set([...known.get(version) ?? [formatMark], workflow])]]])
     })
   }
 }

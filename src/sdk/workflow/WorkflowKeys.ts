@@ -4,7 +4,7 @@
  * | Key | Value |
  * |---|---|
  * | `execution/WORKFLOW/ID` | The `Execution` |
- * | `entry/INCARNATION/DIGEST/PART` | An `Entry` of an unfinished one |
+ * | `entry/INCARNATION/DIGEST/PART` | An `Entry` of an unfinished or failed one |
  * | `end/INCARNATION/PART` | An `Ending` that is too large for its record |
  * | `index/STATE/WORKFLOW/ORDER/ID` | Empty, with a `Summary` as its metadata |
  * | `count/STATE/WORKFLOW` | The number of executions. A final state counts expired ones too. |
@@ -15,6 +15,8 @@ export interface Summary extends Pick<Execution.Execution, "attempts" | "problem
   /** When its latest run began, or its latest timer fired. */
   readonly activeAt: number
   readonly wakeAt?: number | undefined
+  /** See `End`. */
+  readonly isDefect?: true | undefined
 }
 
 /** With a function's name and the other parts, this fits in a key. */
@@ -29,20 +31,22 @@ export const isValidName = (name: unknown): boolean =>
   typeof name === "string" && name !== "" && name.isWellFormed() &&
   new TextEncoder().encode(escape(name)).length <= maxNameBytes
 
-/** Puts first what an operator looks for: the next timer, the longest run, or the latest result. */
-const orderOf = ({ alarm, since, state }: Execution.Execution): number => {
+/** Puts first what an operator looks for: the next timer, the longest run, or the latest defect or result. */
+const orderOf = ({ alarm, end, since, state }: Execution.Execution): number => {
   if (state === "waiting") return alarm?.at ?? Execution.never
-  return Execution.isFinal(state) ? Execution.never - since : since
+  if (!Execution.isFinal(state)) return since
+  return (end?.isDefect === true ? Execution.never / 2 : Execution.never) - since
 }
 
 export const summarize = (
-  { alarm, attempts, clock, problem, since, startedAt, state }: Execution.Execution
+  { alarm, attempts, clock, end, problem, since, startedAt, state }: Execution.Execution
 ): Summary => ({
   startedAt,
   since,
   activeAt: clock,
   attempts,
   problem,
+  isDefect: end?.isDefect,
   wakeAt: state === "waiting" || state === "unstarted" ? alarm?.at : undefined
 })
 

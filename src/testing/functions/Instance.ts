@@ -62,7 +62,7 @@ export class Instance implements Globals.Ambient {
   #handler: Promise<Handler.Handler> | undefined
 
   constructor(host: Host, version: Version) {
-    const bindings = [...KvNames.byBinding(version).keys()].join()
+    const bindings = KvNames.byBinding(version)
     setMaxListeners(0, this.#drain.signal)
     this.#host = host
     this.version = version
@@ -70,7 +70,7 @@ export class Instance implements Globals.Ambient {
     this.fetch = host.fetch
     this.send = host.send
     this.checkSocket = host.checkSocket
-    this.env = { SHOAL_SERVER: host.server, ...bindings && { [KvNames.bindingsVariable]: bindings }, ...version.env }
+    this.env = { SHOAL_SERVER: host.server, ...bindings.size > 0 && KvNames.toVariables(bindings), ...version.env }
   }
 
   readonly log = (

@@ -3,6 +3,7 @@ import * as HeaderBlock from "../../contract/protocol/HeaderBlock.ts"
 import * as JobHeaders from "../../contract/protocol/JobHeaders.ts"
 import * as Target from "../../contract/protocol/Target.ts"
 import { NodeHttp } from "../../os/net/NodeHttp.ts"
+import * as JobKey from "../../platform/jobs/JobKey.ts"
 import * as CallDepth from "../../runtime/executor/guest/CallDepth.ts"
 import * as LogCapture from "../../runtime/executor/guest/LogCapture.ts"
 import * as CallError from "../../runtime/gateway/dispatch/CallError.ts"
@@ -215,7 +216,7 @@ export class MemoryGateway {
     const key = header("idempotency-key")
     if (fault !== undefined && fault.applied !== true) return fail()
 
-    const id = key === undefined ? `job-${++this.#jobs}` : JobRules.idOf(version, key)
+    const id = key === undefined ? `job-${++this.#jobs}` : JobKey.toId(version.name, key)
     const request = {
       ref,
       url,

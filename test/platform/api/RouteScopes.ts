@@ -43,6 +43,7 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "GET /system/executions": ["read", "always"],
   "GET /system/executions/:id": ["read", "always"],
   "POST /system/executions/:id/cancel": ["deploy", "always"],
+  "POST /system/executions/:id/retry": ["deploy", "always"],
   "POST /system/executions/:id/resume": ["deploy", "always"],
   "POST /system/functions": ["deploy", "always"],
   "PUT /system/functions": ["deploy", "always"],

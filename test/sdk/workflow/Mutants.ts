@@ -9,8 +9,19 @@ const mutant = (name: string, only: string, file: string, original: string, repl
   violates: "continues"
 })
 
+const generated = (name: string, file: string, original: string, replacement: string): Mutant => ({
+  ...mutant(name, "generated", file, original, replacement),
+  violates: "agrees"
+})
+
 export const all: ReadonlyArray<Mutant> = [
-  mutant("timeout-compensates", "timeouts", "Run", "this.options.instance.abandoned = true", ""),
+  mutant(
+    "timeout-compensates",
+    "timeouts",
+    "effect/Run",
+    "Effect.runFork(Internals.abandon(instance))",
+    "void instance"
+  ),
   mutant(
     "outage-kills-job",
     "an outage of two days",
@@ -21,8 +32,27 @@ export const all: ReadonlyArray<Mutant> = [
   mutant(
     "runs-until-timeout",
     "ten minutes of activities",
-    "Steps",
-    "if (isLate && ",
-    "if (false && "
+    "Journal",
+    "isLate = this.#hasProgressed",
+    "isLate = false"
+  ),
+  generated(
+    "hands-over-unstored",
+    "Journal",
+    "this.ledger.add({ ...wait.request.name, at: wait.at, until: now, signal: wait.signal })",
+    "this.#handOver(wait.request, { ...wait.request.name, at: wait.at, until: now, signal: wait.signal })"
+  ),
+  generated(
+    "replays-out-of-order",
+    "Requests",
+    "    const request = due && this.open",
+    "    for (const answer of this.#answers) return answer\n    const request = due && this.open"
+  ),
+  generated("ignores-repeats", "History", "return { ...name, count }", "return { ...name, count: 1 }"),
+  generated(
+    "unloads-running-step",
+    "Journal",
+    "if (hasRunning) return wait",
+    "if (hasRunning && wait === undefined) return wait"
   )
 ]

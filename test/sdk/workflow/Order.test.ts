@@ -4,7 +4,7 @@ import { Effect, Layer, Schema } from "effect"
 import { Activity, DurableDeferred, Workflow } from "effect/workflow"
 import * as Overview from "../../../src/sdk/workflow/Overview.ts"
 import { Order, order, sleep } from "./Shop.ts"
-import { Approval, approve, day, declare, isSupported, Recorder, start as startWith, type World } from "./World.ts"
+import { Approval, approve, day, declare, isSupported, play, Recorder, start as startWith } from "./World.ts"
 
 const start = (handlers: Parameters<typeof startWith>[0]) => startWith(handlers, {}, { transaction: 3 })
 
@@ -23,14 +23,6 @@ const sendOther = Effect.flatMap(
   (token) => DurableDeferred.succeed(Other, { token, value: "other" })
 )
 const cancel = Effect.flatMap(Order.executionId({ id: "a" }), (id) => Order.interrupt(id))
-
-/** Runs each effect in a call, and advances by each number. */
-const play = async (world: World, ...actions: ReadonlyArray<number | Parameters<World["call"]>[0]>) => {
-  for (const action of actions) {
-    if (typeof action !== "number") await world.call(action)
-    await world.advance(typeof action === "number" ? action : 200)
-  }
-}
 
 describe.runIf(isSupported)("a race whose events are all ready after a delay", () => {
   const child = Child.toLayer(({ id }) => id === "a" ? Effect.as(sleep(hour / 2), "child") : Effect.as(sleep(hour), id))
@@ -110,7 +102,6 @@ describe.runIf(isSupported)("compensations", () => {
       await play(world, sendOther, 2 * day)
       expect([await world.status(Order), recorder.events])
         .toEqual([fails ? "failed: no" : "interrupted", ["a", "undo-b", "undo-a"]])
-      expect(world.logs().filter(({ text }) => text.includes("did not reach"))).toEqual([])
     }
   )
 
@@ -141,9 +132,9 @@ describe.runIf(isSupported)("compensations", () => {
     expect([await world.status(Order), recorder.events]).toEqual(["fixed", ["charge"]])
   })
 
-  it.each([["a timeout", Effect.never], ["a signal", Effect.sleep(5000)]])(
-    "do not run inside an activity that %s interrupts",
-    async (_, delay) => {
+  it.each([["a timeout", Effect.never, 2], ["a signal", Effect.sleep(5000), 1]])(
+    "do not run inside an activity that meets %s",
+    async (_, delay, count) => {
       const { act, events, note } = new Recorder()
       let runs = 0
       const execute = Effect.andThen(
@@ -155,7 +146,7 @@ describe.runIf(isSupported)("compensations", () => {
         Order.toLayer(() => Effect.zipWith(approval, outer, String, { concurrent: true }))
       )
       await play(world, order, delay === Effect.never ? hour : 1000, approve(Order, "yes"), hour)
-      expect([await world.status(Order), events, runs]).toEqual(["yes", ["charge"], 2])
+      expect([await world.status(Order), events, runs]).toEqual(["yes", ["charge"], count])
     }
   )
 
@@ -198,16 +189,6 @@ describe.runIf(isSupported)("compensations", () => {
     await using world = await start(Order.toLayer(() => Effect.andThen(body, approval)))
     await play(world, order, hour, cancel, hour)
     expect([await world.status(Order), recorder.events]).toEqual(["interrupted", ["charge", "undo-charge"]])
-  })
-
-  it("are reported if a new step hides them", async () => {
-    const recorder = new Recorder()
-    const body = Effect.andThen(undoable(recorder, "charge"), approval)
-    await using world = await start(Order.toLayer(() => body))
-    await play(world, order)
-    await world.deploy(Order.toLayer(() => Effect.andThen(recorder.act("new"), body)))
-    await play(world, cancel, hour)
-    expect(world.logs({ level: "warn" })).toMatchObject([{ text: expect.stringMatching(/did not reach[^]*charge/) }])
   })
 
   it("have deadlines that fire against an activity", async () => {

@@ -119,6 +119,14 @@ export const start = async (handlers: Handlers, settings: object = {}, latency: 
 
 export type World = Awaited<ReturnType<typeof start>>
 
+/** Runs each effect in a call, and advances by each number. */
+export const play = async (world: World, ...actions: ReadonlyArray<number | Parameters<World["call"]>[0]>) => {
+  for (const action of actions) {
+    if (typeof action !== "number") await world.call(action)
+    await world.advance(typeof action === "number" ? action : 200)
+  }
+}
+
 export interface Pollable {
   readonly executionId: (payload: { readonly id: string }) => Effect.Effect<string>
   readonly poll: (

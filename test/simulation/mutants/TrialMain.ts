@@ -34,6 +34,10 @@ const simulate = async ({ features, only, seed, simulation, size }: Run): Promis
     const failure = await Sweep.play(generate(seed), { makeDriver: SimDriver.make })
     return failure === undefined ? [] : [`[${failure.violation.property}] ${failure.violation.message}`]
   }
+  if (simulation === "workflow" && only === "generated") {
+    const Trial = await import("../workflow/Trial.ts")
+    return [await Trial.run({ api: Trial.effect, seed, faults: true }) ?? []].flat()
+  }
   if (simulation === "workflow") {
     const run = (await import("../../sdk/workflow/Shop.ts")).scenarios[only]
     if (run === undefined) throw new Error(`unknown scenario: ${only}`)

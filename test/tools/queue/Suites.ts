@@ -150,6 +150,8 @@ const libraryFiles = (["unit", "slow", "io"] as const).flatMap(Projects.filesOf)
 /** Those that depend most on Effect's scheduling and on its unstable modules. */
 const isSensitive = (file: string) =>
   /\/(?:Callers\.test|actor\/|member\/|peers\/|stores\/|contract\/|sdk\/|functions\/)/.test(file)
+const workflowFiles = ["Internals", "Meaning", "Order", "Semantics"].map((name) => `test/sdk/workflow/${name}.test.ts`)
+  .concat("test/simulation/workflow/Generated.test.ts")
 const oldestEffect = { env: { SHOAL_TEST_EFFECT: "oldest" } }
 
 const lifecycle = { ...compute, entry: "test/simulation/lifecycle/main.ts" }
@@ -167,11 +169,13 @@ const regular = [
   sim("lifecycle", "lifecycle", { ...full, ...lifecycle }),
   sim("mutants", "mutants", { ...full, ...compute }),
   sim("lease", "lease --seeds=100", { ...full, ...compute }),
+  sim("workflow", "workflow --seeds=100", { ...full, ...compute }),
   sim("hot-key", "hot-key", { ...full, ...compute }),
 
   project("io", gate),
   variant("oldest-effect", libraryFiles.filter(isSensitive), { ...gate, ...oldestEffect }),
   variant("oldest-effect", libraryFiles.filter((file) => !isSensitive(file)), { ...full, ...oldestEffect }),
+  variant("workflows-effect", workflowFiles, { ...gate, ...compute, env: { SHOAL_TEST_EFFECT: "workflows" } }),
   variant("handlers-grouped", handlerFiles, {
     ...full,
     env: grouped,

@@ -1,4 +1,4 @@
-/** Reports the workflow executions that cannot continue, or should have by now. */
+/** Reports the workflow executions that have failed with a defect, cannot continue, or should have by now. */
 import * as Effect from "effect/Effect"
 import { pluralize } from "../../../os/text/Phrase.ts"
 import * as Overview from "../../../sdk/workflow/Overview.ts"
@@ -44,11 +44,29 @@ const findStuck = async ({ executions, live }: Owner, workflow: string): Promise
     (await read("waiting")).find(({ wakeAt = Infinity }) => wakeAt < before)
 }
 
+/** A typed error is part of a workflow's contract, so only defects are reported. The index has those first. */
+const examineFailed = async (
+  { executions, function: name }: Owner,
+  workflow: string
+): Promise<ReadonlyArray<Check.Problem>> => {
+  const { items } = await Overview.list(executions, { workflow, states: ["failed"], limit: sampleSize })
+  const failed = items.filter(({ isDefect }) => isDefect === true)
+  const id = failed[0]?.id
+  if (id === undefined) return []
+
+  const amount = `${failed.length === sampleSize ? "at least " : ""}${pluralize(failed.length, "execution")}`
+  const message = `${amount} of the workflow ${workflow} of ${name} failed with a defect, such as ${id}`
+  const remedy = `Run \`shoal workflows show ${id} --function ${name}\`, and fix the cause. ` +
+    "Then run `shoal workflows retry ID`, or `shoal workflows cancel ID` to dismiss it."
+  return [Check.failure(check, `${name} ${workflow} failed`, message, remedy)]
+}
+
 const examineOwner = async (owner: Owner): Promise<ReadonlyArray<Check.Problem>> => {
   const { executions, function: name, live } = owner
   const handlers = live && await Overview.listHandlers(executions, live.version)
   const problems: Array<Check.Problem> = []
   for (const [workflow, counts] of Map.groupBy(owner.counts, (each) => each.workflow)) {
+    if (counts.some(({ state }) => state === "failed")) problems.push(...await examineFailed(owner, workflow))
     const unfinished = Owners.countUnfinished(counts)
     if (unfinished === 0) continue
 

@@ -9,6 +9,7 @@ import type * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
 import * as JobLink from "../../../contract/protocol/JobLink.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
 import type * as Target from "../../../contract/protocol/Target.ts"
+import * as JobKey from "../../../platform/jobs/JobKey.ts"
 import type { Caller } from "../http/Caller.ts"
 import type * as Exchange from "../http/Exchange.ts"
 import * as JobRules from "./JobRules.ts"
@@ -131,7 +132,7 @@ export class JobIntake {
     const key = headerOf(exchange, "idempotency-key")
     return key === undefined
       ? `${Date.now().toString(36)}-${(++this.#sequence).toString(36)}${Crypto.randomUUID().slice(-12)}`
-      : JobRules.idOf(manifest, key, this.#clearedQueues.get(manifest.name))
+      : JobKey.toId(manifest.name, key, this.#clearedQueues.get(manifest.name))
   }
 
   #offer(pending: Pending, { caller, exchange, headers, manifest, target }: Submission, body: Uint8Array): void {

@@ -1,7 +1,6 @@
 /** Decides whether a request can become a job, and what an attempt's result means. `TestFunctions` shares it. */
 import * as Duration from "effect/Duration"
 import * as Option from "effect/Option"
-import * as Crypto from "node:crypto"
 import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
 import * as JobHeaders from "../../../contract/protocol/JobHeaders.ts"
 import type * as JobLink from "../../../contract/protocol/JobLink.ts"
@@ -74,10 +73,6 @@ export const headersOf = (received: HeaderBlock.HeaderBlock, body: Uint8Array): 
   ...TransportHeaders.remove(HeaderBlock.toPairs(received)),
   ["content-length", String(body.length)]
 ]
-
-/** Returns the ID of the job that has an idempotency key. `clearedAt` is from its `QueueRecord`. */
-export const idOf = ({ name }: Version, key: string, clearedAt?: number): string =>
-  `key-${Crypto.hash("sha256", `${name}${clearedAt === undefined ? "" : ` ${clearedAt}`}\n${key}`).slice(0, 32)}`
 
 export interface Attempt extends JobPolicy.Attempt {
   /** The job's path and query. */

@@ -113,7 +113,7 @@ export class KvServer {
       [KvNames.urlVariable]: this.#url,
       [KvNames.tokenVariable]: token,
       [KvNames.clientVariable]: this.#clientPath,
-      [KvNames.bindingsVariable]: [...namespaces.keys()].join()
+      ...KvNames.toVariables(namespaces)
     }
     return { token, env, revoke, watches }
   }

@@ -4,8 +4,8 @@ import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
 import type * as Workflow from "effect/workflow/Workflow"
-import type { Outcome, Reason } from "./Execution.ts"
-import { checkSize } from "./Records.ts"
+import type { Outcome, Reason } from "../Execution.ts"
+import { checkSize } from "../Records.ts"
 
 type AnyExit = Exit.Exit<unknown, unknown>
 type Convert = (defect: unknown) => unknown
@@ -23,15 +23,17 @@ export const fromExit = (exit: AnyExit, encode: Convert = Schema.encodeSync(defe
   return { reasons: exit.cause.reasons.map(toReason) }
 }
 
-export const toExit = (outcome: Outcome, decode: Convert = Schema.decodeUnknownSync(defectCodec)): AnyExit => {
-  if (!("reasons" in outcome)) return Exit.succeed(outcome.value ?? null)
-
-  const fromReason = (reason: Reason): Cause.Reason<unknown> => {
+export const toCause = (
+  reasons: ReadonlyArray<Reason>,
+  decode: Convert = Schema.decodeUnknownSync(defectCodec)
+): Cause.Cause<unknown> =>
+  Cause.fromReasons(reasons.map((reason) => {
     if ("error" in reason) return Cause.makeFailReason(reason.error)
     return "defect" in reason ? Cause.makeDieReason(decode(reason.defect)) : Cause.makeInterruptReason()
-  }
-  return Exit.failCause(Cause.fromReasons(outcome.reasons.map(fromReason)))
-}
+  }))
+
+export const toExit = (outcome: Outcome, decode?: Convert): AnyExit =>
+  "reasons" in outcome ? Exit.failCause(toCause(outcome.reasons, decode)) : Exit.succeed(outcome.value ?? null)
 
 /** Returns the outcome as a replay would read it. One that is too large becomes a defect, because it could never be
  * stored. */

@@ -5,6 +5,7 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import { identity } from "effect/Function"
+import * as HttpServerRespondable from "effect/http/HttpServerRespondable"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
@@ -15,78 +16,81 @@ import * as Version from "effect/Version"
 import * as DurableClock from "effect/workflow/DurableClock"
 import * as Workflow from "effect/workflow/Workflow"
 import * as WorkflowEngine from "effect/workflow/WorkflowEngine"
-import * as RouterLink from "../../contract/protocol/RouterLink.ts"
-import * as WorkflowJob from "../../contract/protocol/WorkflowJob.ts"
-import { Call } from "../effect/Call.ts"
-import * as Defaults from "../effect/Defaults.ts"
-import { Platform } from "../effect/Platform.ts"
-import * as Triggers from "../effect/Triggers.ts"
-import { KvError } from "../kv/KvError.ts"
-import * as Delivery from "./Delivery.ts"
-import type * as Execution from "./Execution.ts"
-import { checkAddress, Executions } from "./Executions.ts"
-import * as Messages from "./Messages.ts"
+import * as KvNames from "../../../contract/protocol/KvNames.ts"
+import * as RouterLink from "../../../contract/protocol/RouterLink.ts"
+import * as WorkflowJob from "../../../contract/protocol/WorkflowJob.ts"
+import { Call } from "../../effect/Call.ts"
+import * as Defaults from "../../effect/Defaults.ts"
+import { Platform } from "../../effect/Platform.ts"
+import * as Triggers from "../../effect/Triggers.ts"
+import { KvError } from "../../kv/KvError.ts"
+import * as Delivery from "../Delivery.ts"
+import type * as Execution from "../Execution.ts"
+import { checkAddress, Executions } from "../Executions.ts"
+import { inMemoryMs, watchAfterMs } from "../Journal.ts"
+import { Abandoned } from "../Ledger.ts"
+import { LimitError, parse } from "../Records.ts"
+import { isValidName } from "../WorkflowKeys.ts"
 import * as Outcomes from "./Outcomes.ts"
-import { parse } from "./Records.ts"
-import { type Handler, watchAfterMs } from "./Replay.ts"
-import { attempt, CurrentRun, type Run } from "./Run.ts"
+import * as Replay from "./Replay.ts"
+import { CurrentFrame, type Run } from "./Run.ts"
 import * as Steps from "./Steps.ts"
-import { isValidName } from "./WorkflowKeys.ts"
 
 type Result = Workflow.Result<unknown, unknown>
-type Handlers = Map<string, Handler>
+type Handlers = Map<string, Replay.Handler>
 
-/** A longer sleep suspends the workflow. Effect's default of a minute would outlast a call. */
-const inMemoryMs = 1000
-/** How long a function's start waits for the store, which it does not need yet. */
-const startupMs = 1000
 const drainingPauseMs = 250
 
 const withRun = <A, R>(use: (run: Run) => Effect.Effect<A, never, R>): Effect.Effect<A, never, R> =>
-  CurrentRun.use((run) =>
-    run === undefined
-      ? Effect.die(new Error("this step must run inside a workflow"))
-      : Steps.whenAllowed(run, () => use(run))
+  CurrentFrame.use((frame) =>
+    frame === undefined ? Effect.die(new Error("this step must run inside a workflow")) : use(frame.run)
   )
 
-/** Runs a step that Effect does not count as running. Another branch would otherwise suspend meanwhile, and so interrupt it. */
-const withHold = <A>(use: (run: Run) => Effect.Effect<A>): Effect.Effect<A> =>
-  withRun((run) =>
-    Effect.flatMap(Effect.serviceOption(WorkflowEngine.WorkflowInstance), (instance) =>
-      Effect.provideService(
-        Workflow.wrapActivityResult(use(run), () => false),
-        WorkflowEngine.WorkflowInstance,
-        Option.getOrElse(instance, () => run.options.instance)
-      ))
-  )
+/** A route that does not catch the error responds with its message. */
+const toRespondable = (error: unknown): unknown => {
+  if (!(error instanceof LimitError)) return error
+  const respond = () => HttpServerResponse.json({ reason: "workflow-limit", message: error.message }, { status: 413 })
+  return Object.assign(error, { [HttpServerRespondable.symbol]: respond })
+}
 
 /** Effect's interface has no errors, so outside a workflow, a failure is a defect. */
-const perform = <A>(operation: () => Promise<A>): Effect.Effect<A> =>
-  CurrentRun.use((run) => run === undefined ? Effect.promise(operation) : withHold(() => run.guard(operation)))
+const attempt = <A>(operation: () => Promise<A>): Effect.Effect<A> =>
+  Effect.promise(() => operation().catch((error: unknown) => Promise.reject(toRespondable(error))))
+
+/** Reads or changes another execution. A workflow records that under `name`, so a replay does not repeat it. */
+const perform = <A>(name: string, operation: () => Promise<A>): Effect.Effect<A> =>
+  CurrentFrame.use((frame) => frame === undefined ? attempt(operation) : Steps.perform(frame.run, name, operation))
 
 const addressOf = (workflow: string, id: string): Execution.Address => {
   checkAddress({ workflow, id })
   return { workflow, id }
 }
 
-const resultOf = /* @__PURE__ */ Effect.fnUntraced(function*(
-  executions: Executions,
+/** What a caller may learn about an execution. */
+type Status = Partial<Pick<Execution.Execution, "cause" | "state">> & {
+  readonly result?: Execution.Outcome | undefined
+}
+
+const statusOf = async (executions: Executions, execution: Execution.Execution | undefined): Promise<Status> =>
+  execution === undefined
+    ? {}
+    : { state: execution.state, cause: execution.cause, result: (await executions.readEnding(execution))?.result }
+
+const toResult = (
   workflow: Workflow.Any,
-  execution: Execution.Execution | undefined
-): Effect.fn.Return<Option.Option<Result>> {
-  const ending = execution?.end && (yield* perform(() => executions.readEnding(execution)))
-  if (ending !== undefined) {
-    return Option.some(
-      new Workflow.Complete({ exit: yield* Effect.orDie(Outcomes.decodeResult(workflow, ending.result)) })
-    )
+  { cause: outcome, result, state }: Status
+): Effect.Effect<Option.Option<Result>> => {
+  if (result !== undefined) {
+    const decoded = Effect.orDie(Outcomes.decodeResult(workflow, result))
+    return Effect.map(decoded, (exit) => Option.some(new Workflow.Complete({ exit })))
   }
 
-  if (execution?.state === "waiting") return Option.some(new Workflow.Suspended({}))
-  if (execution?.state !== "suspended") return Option.none()
-  const exit = execution.cause && Outcomes.toExit(execution.cause)
+  if (state === "waiting") return Effect.succeedSome(new Workflow.Suspended({}))
+  if (state !== "suspended") return Effect.succeedNone
+  const exit = outcome && Outcomes.toExit(outcome)
   const cause = exit !== undefined && Exit.isFailure(exit) ? exit.cause as Workflow.Suspended["cause"] : undefined
-  return Option.some(new Workflow.Suspended({ failed: true, cause }))
-})
+  return Effect.succeedSome(new Workflow.Suspended({ failed: true, cause }))
+}
 
 /** Watches an execution until it is `isWanted`, or until it has expired. A call may outlast a drain, so this does too. */
 const awaitState = /* @__PURE__ */ Effect.fnUntraced(function*(
@@ -126,11 +130,11 @@ const execute = /* @__PURE__ */ Effect.fnUntraced(function*(
   const payload = JSON.stringify(encoded)
   const { detached, discard, parent } = options
   if (parent !== undefined) {
-    const child = { workflow, address, payload, parent, isAwaited: !discard, isDetached: detached === true }
+    const child = { workflow, address, payload, isAwaited: !discard, isDetached: detached === true }
     return yield* withRun((run) => Steps.runChild(run, child))
   }
 
-  const { concluded, execution: started } = yield* Effect.promise(() => executions.start(address, payload))
+  const { concluded, execution: started } = yield* attempt(() => executions.start(address, payload))
   if (discard) return undefined
 
   // Effect asks again on a schedule after each suspension, so only a workflow with its own schedule hears of one.
@@ -139,49 +143,48 @@ const execute = /* @__PURE__ */ Effect.fnUntraced(function*(
     end !== undefined || (hasSchedule && state !== "running")
   const latest = concluded === undefined ? started : yield* awaitBriefly(concluded)
   const execution = latest !== undefined && isWanted(latest) ? latest : yield* awaitState(executions, address, isWanted)
-  return Option.getOrElse(yield* resultOf(executions, workflow, execution), () => new Workflow.Suspended({}))
+  const status = yield* attempt(() => statusOf(executions, execution))
+  return Option.getOrElse(yield* toResult(workflow, status), () => new Workflow.Suspended({}))
 })
 
-const makeBareEngine = (executions: Executions, register: WorkflowEngine.Encoded["register"]) =>
-  WorkflowEngine.makeUnsafe({
+const makeBareEngine = (executions: Executions, register: WorkflowEngine.Encoded["register"]) => {
+  const change =
+    (verb: string, use: (address: Execution.Address) => Promise<void>) => ({ _tag }: Workflow.Any, id: string) =>
+      Effect.flatMap(
+        Effect.sync(() => addressOf(_tag, id)),
+        (address) => perform(`${verb} ${_tag}/${id}`, () => use(address))
+      )
+
+  return WorkflowEngine.makeUnsafe({
     register,
     execute: ((workflow, options) => execute(executions, workflow, options)) as WorkflowEngine.Encoded["execute"],
     poll: (workflow, id) =>
       Effect.suspend(() => {
         // The ID may come from a URL.
         if (!isValidName(id)) return Effect.succeedNone
-        const address = addressOf(workflow._tag, id)
-        return Effect.flatMap(
-          perform(() => executions.readResult(address)),
-          (found) => resultOf(executions, workflow, found)
-        )
+        const read = async () => statusOf(executions, await executions.readResult(addressOf(workflow._tag, id)))
+        return Effect.flatMap(perform(`poll ${workflow._tag}/${id}`, read), (status) => toResult(workflow, status))
       }),
     awaitComplete: ({ _tag }, id) =>
       Effect.asVoid(awaitState(executions, { workflow: _tag, id }, ({ end }) => end !== undefined)),
-    interrupt: ({ _tag }, id) => withAddress(_tag, id, (address) => executions.interrupt(address, "safe")),
-    interruptUnsafe: ({ _tag }, id) => withAddress(_tag, id, (address) => executions.interrupt(address, "unsafe")),
-    resume: ({ _tag }, id) =>
-      withAddress(_tag, id, (address) => executions.send({ ...address, event: { _tag: "Resume" } })),
+    interrupt: change("interrupt", (address) => executions.interrupt(address, "safe")),
+    interruptUnsafe: change("stop", (address) => executions.interrupt(address, "unsafe")),
+    resume: change("resume", (address) => executions.send({ ...address, event: { _tag: "Resume" } })),
     activityExecute: (activity, attempt) => withRun((run) => Steps.runActivity(run, activity, attempt)),
-    deferredResult: (deferred) => withRun((run) => Steps.readDeferred(run, deferred)),
-    scheduleClock: (_, { clock }) => withHold((run) => Steps.startTimer(run, clock)),
+    deferredResult: (deferred) => withRun((run) => Steps.awaitDeferred(run, deferred)),
+    scheduleClock: (_, { clock }) => Effect.sync(() => Steps.addClock(clock)),
     deferredDone: ({ deferredName: name, executionId: id, exit, workflowName: workflow }) =>
-      CurrentRun.use((run) => {
-        const own = run?.options.address
-        if (run !== undefined && own?.workflow === workflow && own.id === id) {
-          return withHold(() => Steps.completeDeferred(run, name, exit))
-        }
-
+      Effect.suspend(() => {
+        if (Steps.isRace(name)) return Effect.void
         const event = { _tag: "Signal", name, outcome: Outcomes.fromExit(exit, identity) } as const
         const message = { ...addressOf(workflow, id), event }
-        return run === undefined
-          ? Effect.promise(() => executions.send(message))
-          : withHold(() => Steps.sendSignal(run, message))
+        return perform(`${workflow}/${id}/${name}`, () => executions.send(message))
       })
   })
+}
 
 /** Effect links a child's interruption to its parent's with a finalizer, which misses the children of races and
- * activities, and hits those of compensations. It gets a scope that never closes, and `BodyEnd` interrupts them. */
+ * activities, and hits those of compensations. It gets a scope that never closes, and `Replay` interrupts them. */
 const makeEngine = (
   executions: Executions,
   register: WorkflowEngine.Encoded["register"]
@@ -193,21 +196,22 @@ const makeEngine = (
   }
 }
 
-const withAddress = (
-  workflow: string,
-  id: string,
-  use: (address: Execution.Address) => Promise<void>
-): Effect.Effect<void> =>
-  Effect.flatMap(Effect.sync(() => addressOf(workflow, id)), (address) => perform(() => use(address)))
-
 const layerDelivery = (executions: Executions, handlers: Handlers): Layer.Layer<never, never, Triggers.Triggers> =>
   Triggers.layer(
     Triggers.jobKey(WorkflowJob.name),
     Effect.fnUntraced(function*(request) {
-      const message = Messages.decode(yield* Effect.orDie(request.text))
+      const body = yield* Effect.orDie(request.text)
       const { callId: id, deadline } = yield* Call
-      if (message === undefined) yield* Effect.logError("dropped a workflow job that is malformed")
-      else yield* Delivery.handle({ executions, handlers, message, id, deadline })
+      const context = yield* Effect.context()
+      const replay: Delivery.Job["replay"] = (ledger) => {
+        const { workflow } = ledger.options.address
+        const handler = handlers.get(workflow)
+        if (handler !== undefined) return Replay.run(handler, ledger, Context.merge(context, handler.services))
+        throw new Abandoned(
+          `the live version has no handler for ${workflow}: deploy one with its toLayer(), or cancel with --force`
+        )
+      }
+      yield* Effect.promise((signal) => Delivery.handle({ executions, body, id, deadline, signal, replay }))
       return HttpServerResponse.empty({ headers: { [WorkflowJob.handledHeader]: "1" } })
     })
   )
@@ -225,9 +229,10 @@ const makeRegister = (
     const name = addressOf(workflow._tag, "id").workflow
     if (handlers.has(name)) return yield* Effect.die(new Error(`the workflow ${name} has two handlers: remove one`))
 
-    const body: Handler["body"] = (payload, id) =>
+    const body: Replay.Handler["body"] = (payload, id) =>
       execute(payload, id).pipe(
         Effect.provideService(WorkflowEngine.WorkflowEngine, engine()),
+        // Effect's default of a minute would outlast a call.
         Effect.provideService(threshold, Duration.millis(inMemoryMs))
       )
     const services = Defaults.omit(Context.omit(Scope.Scope, Tracer.ParentSpan)(yield* Effect.context()))
@@ -235,17 +240,14 @@ const makeRegister = (
 
     const version = instance?.version
     if (version === undefined) return
-    yield* attempt(() => executions.register(version, name)).pipe(
-      Effect.timeout(startupMs),
-      Effect.catch((error) => Effect.logDebug("cannot record the version's workflows", error))
-    )
+    yield* Effect.promise(() => Delivery.register(executions, version, name))
   })
 }
 
 /** A mistake in the function's settings fails its start, and so its deploy. */
 const checkBinding = ({ keys, kv }: Executions): Effect.Effect<void> =>
-  attempt(() => kv.transaction((tx) => tx.get(keys.handlers))).pipe(
-    Effect.timeoutOption(startupMs),
+  Effect.tryPromise(() => kv.transaction((tx) => tx.get(keys.handlers))).pipe(
+    Effect.timeoutOption(Delivery.startupMs),
     Effect.asVoid,
     Effect.catch(({ cause }) =>
       cause instanceof KvError && (cause.code === "invalid" || cause.code === "unbound")
@@ -271,14 +273,16 @@ export const layer = (binding: string): Layer.Layer<WorkflowEngine.WorkflowEngin
 
     const clock = yield* Clock.Clock
     const now = (): number => Math.floor(clock.currentTimeMillisUnsafe())
+    const triggers = yield* Effect.serviceOption(Triggers.Triggers)
     const executions = new Executions({
       name: platform.name ?? "",
       kv,
+      // A host app's variables are not those of the function that it acts as.
+      namespace: Option.isSome(triggers) ? KvNames.findNamespace(process.env, binding) : undefined,
       enqueue: platform.enqueue,
       cancel: platform.cancel,
       now
     })
-    const triggers = yield* Effect.serviceOption(Triggers.Triggers)
     if (Option.isNone(triggers)) {
       const advice = "needs Functions.run. A host app or a test can start and signal the workflows of a function"
       return makeEngine(executions, ({ _tag }) => Effect.die(new Error(`${_tag}.toLayer() ${advice}`)))

@@ -1,0 +1,144 @@
+/** Runs an Effect workflow's body on a journal, and decides how it ends. */
+import * as Cause from "effect/Cause"
+import * as Clock from "effect/Clock"
+import * as Context from "effect/Context"
+import * as Duration from "effect/Duration"
+import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
+import * as Fiber from "effect/Fiber"
+import * as Schema from "effect/Schema"
+import * as Workflow from "effect/workflow/Workflow"
+import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
+import type * as Execution from "../Execution.ts"
+import * as History from "../History.ts"
+import { cancelled, type Verdict } from "../Journal.ts"
+import type { Ledger } from "../Ledger.ts"
+import * as Internals from "./Internals.ts"
+import * as Outcomes from "./Outcomes.ts"
+import { CurrentFrame, Run } from "./Run.ts"
+import * as Steps from "./Steps.ts"
+
+type AnyExit = Exit.Exit<unknown, unknown>
+
+export interface Handler {
+  readonly workflow: Workflow.Any
+  /** It has all of its services but the instance. */
+  readonly body: (payload: object, id: string) => Effect.Effect<unknown, unknown, WorkflowInstance>
+  /** The services of the workflow's schemas. */
+  readonly services: Context.Context<never>
+}
+
+const concurrentInterrupts = 16
+
+/** Outside activities, the time is that of the last outcome, and a sleep is recorded. A timeout or a schedule then does
+ * the same in every replay. Spans keep the real time. */
+const makeClock = (run: Run, real: Clock.Clock): Clock.Clock => {
+  const now = (): number => run.journal.time
+  const sleep: Clock.Clock["sleep"] = (duration) =>
+    Duration.isPositive(duration) ? Steps.sleep(run, "Effect.sleep", duration) : Effect.yieldNow
+  return Object.assign(Object.create(real), {
+    currentTimeMillisUnsafe: now,
+    currentTimeMillis: Effect.sync(now),
+    sleep
+  })
+}
+
+const interruptChildren = (run: Run): Effect.Effect<void> => {
+  const { ledger } = run.journal
+  const children = [...ledger.loaded.entries.values()].flatMap(({ linked, name }) =>
+    linked === undefined || ledger.find({ kind: "signal", name }) !== undefined ? [] : [linked]
+  )
+  const interrupt = async (): Promise<void> => {
+    for (let at = 0; at < children.length; at += concurrentInterrupts) {
+      const batch = children.slice(at, at + concurrentInterrupts)
+      await Promise.all(batch.map((child) => ledger.options.executions.interrupt(child, "safe")))
+    }
+  }
+  const hasChildren = ledger.loaded.entries.values().some(({ linked }) => linked !== undefined)
+  return hasChildren ? Steps.perform(run, "interrupt its children", interrupt) : Effect.void
+}
+
+/** Tells the journal how the body has ended. Returns the outcome of a success that stands. */
+const report = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, exit: AnyExit) {
+  const { instance: { suspended, workflow }, journal } = run
+  if (journal.isClosed || journal.hasFailed) return undefined
+
+  const outcome = yield* Outcomes.encodeResult(workflow, exit)
+  if (!("reasons" in outcome)) return journal.succeed() ? outcome : undefined
+
+  // A success that cannot be stored is a defect.
+  const failure = Exit.isFailure(exit) ? exit.cause : Outcomes.toCause(outcome.reasons)
+  const isInterruption = Cause.hasInterruptsOnly(failure)
+  const outage = Steps.findOutage(failure)
+  if (!isInterruption) yield* Effect.logWarning("workflow failed", failure)
+
+  const suspends = isInterruption ? suspended : Context.get(workflow.annotations, Workflow.SuspendOnFailure)
+  if (outage !== undefined) journal.stop(outage)
+  else if (suspends && journal.isStopping) journal.fail(cancelled)
+  else if (suspends) journal.stop(Steps.toSuspension(run, isInterruption ? undefined : failure))
+  else if (Cause.hasDies(failure) && !Context.get(workflow.annotations, Workflow.CaptureDefects)) {
+    journal.stop(Steps.uncaptured(failure))
+  } else journal.fail(outcome)
+  return undefined
+})
+
+export const run = async (handler: Handler, ledger: Ledger, context: Context.Context<never>): Promise<Verdict> => {
+  const { workflow } = handler
+  const { address, began, executions } = ledger.options
+  const instance = WorkflowInstance.initial(workflow, address.id)
+  const clock = Context.get(context, Clock.Clock)
+  let onUnwind: (() => void) | undefined
+  const self = new Run(ledger, instance, clock, () => onUnwind?.())
+  const { journal } = self
+
+  /** The outcome of the body, as opposed to its finalizers. */
+  let decided: Execution.Outcome | undefined
+  const decide = Effect.gen(function*() {
+    const json: unknown = JSON.parse(executions.findPayload(began, ledger.loaded) ?? "null")
+    const payload = yield* self.decode("its payload", Schema.decodeEffect(Outcomes.codecsOf(workflow).payload)(json))
+    const body = yield* Effect.forkChild(handler.body(Object(payload), address.id), { startImmediately: true })
+    onUnwind = () => body.interruptUnsafe()
+    const exit = yield* Effect.onInterrupt(Fiber.await(body), () => Fiber.interrupt(body))
+    decided = yield* report(self, exit)
+    if (decided !== undefined) return yield* exit
+
+    if (!journal.isEnding) {
+      yield* self.park<void>((resume) => {
+        onUnwind = resume
+        return Effect.void
+      })
+    }
+    const failure = yield* self.decode(
+      "its error",
+      Outcomes.decodeResult(workflow, ledger.find(History.failure)?.outcome ?? {})
+    )
+    if (Exit.isFailure(failure) && Cause.hasInterruptsOnly(failure.cause)) yield* interruptChildren(self)
+    Internals.beginEnding(instance)
+    return yield* failure
+  })
+
+  const main = Effect.flatMap(Effect.exit(Workflow.intoResult(decide)), (exit) => {
+    if (journal.isClosed) return Effect.void
+    if (Exit.isFailure(exit)) return Effect.sync(() => journal.stop(Steps.uncaptured(exit.cause)))
+    const result = exit.value
+    if (result._tag === "Suspended") return Effect.sync(() => journal.stop(Steps.toSuspension(self, result.cause)))
+    const outcome = Exit.isSuccess(result.exit) && decided !== undefined
+      ? Effect.succeed(decided)
+      : Outcomes.encodeResult(workflow, result.exit)
+    return Effect.map(outcome, (each) => journal.end(each))
+  })
+  const own = context.pipe(
+    Context.add(WorkflowInstance, instance),
+    Context.add(CurrentFrame, { run: self, counter: new History.Counter() }),
+    Context.add(Clock.Clock, makeClock(self, clock)),
+    Context.add(Internals.Supervisor, self.bodyFibers)
+  )
+  self.root = Effect.runForkWith(own)(
+    Effect.annotateLogs(main, { workflow: address.workflow, executionId: address.id })
+  )
+  try {
+    return await journal.run()
+  } finally {
+    self.close()
+  }
+}

@@ -1,0 +1,15 @@
+import { describe, expect, it } from "@effect/vitest"
+import { isSupported } from "../../sdk/workflow/World.ts"
+import * as Trial from "./Trial.ts"
+
+describe.runIf(isSupported)("a generated workflow", () => {
+  it("does what its code says", async () => {
+    for (let seed = 1; seed <= 20; seed++) {
+      expect(await Trial.run({ api: Trial.effect, seed, faults: false })).toBeUndefined()
+    }
+  })
+
+  it("does so with a fault at each write, and a crash in each activity", async () => {
+    expect(await Trial.run({ api: Trial.effect, seed: 3, faults: true })).toBeUndefined()
+  })
+})
