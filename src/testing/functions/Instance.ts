@@ -24,6 +24,7 @@ import * as StackTraces from "../../runtime/executor/StackTraces.ts"
 import * as Lifetime from "../../runtime/gateway/dispatch/Lifetime.ts"
 import * as App from "../../sdk/effect/App.ts"
 import * as Files from "../../sdk/effect/Files.ts"
+import * as Watch from "../../sdk/kv/Watch.ts"
 import { Realm } from "./bundle/Realm.ts"
 import * as Globals from "./Globals.ts"
 import { MemoryCall } from "./MemoryCall.ts"
@@ -182,10 +183,11 @@ export class Instance implements Globals.Ambient {
     this.#scope.locals.clear()
     const env = { ...this.env }
     const namespaces = [...KvNames.byBinding(this.version)]
+    const quota = new Watch.Quota(this.version.limits.memoryMb)
     Bindings.provide(
       env,
       Object.fromEntries(
-        namespaces.map(([key, to]) => [key, this.#host.store.open(to, this.version, this.#drain.signal)])
+        namespaces.map(([key, to]) => [key, this.#host.store.open(to, this.version, this.#drain.signal, quota)])
       )
     )
     Disposal.open(name, { onStop: (dispose) => void this.#disposers.push(dispose), services: this.#makeServices() })

@@ -123,7 +123,7 @@ export class MemoryStore {
   }
 
   /** `user` is the function that has the binding, or undefined for the test itself. `drained` ends its watches. */
-  open(namespace: string, user?: KvNames.Version, drained?: AbortSignal): Namespace.Transactional {
+  open(namespace: string, user?: KvNames.Version, drained?: AbortSignal, quota?: Watch.Quota): Namespace.Transactional {
     const run: Run = async (head, value) => {
       if (++this.#operations % operationsPerTurn === 0) await new Promise<void>(this.#timeline.soon)
       const operation = Commits.assemble(head, value, this.#timeline.now)
@@ -147,6 +147,7 @@ export class MemoryStore {
       run,
       awaitChange,
       beginWait,
+      quota,
       now: this.#timeline.now,
       callSignal: Bindings.callSignal
     })

@@ -100,3 +100,17 @@ describe("a watch under TestFunctions", () => {
     expect(await read(kept)).toBe("new;")
   })
 })
+
+describe("an instance's watchers", () => {
+  it("are limited by its memory across its bindings, and one that ends makes room", async () => {
+    const handler = async (_: Request, { A, B }: Readonly<Record<"A" | "B", Transactional>>) => {
+      const watchers = Array.from({ length: 6400 }, () => A.watch("key"))
+      await Promise.all(watchers.map((watcher) => watcher.next()))
+      const refused = await B.watch("key").next().catch(({ code }) => code)
+      await watchers[0]?.return?.()
+      return Response.json([refused, await B.watch("key").next()])
+    }
+    await using functions = await TestFunctions.start({ app: { handler, kv: ["A", "B"], limits: { memoryMb: 64 } } })
+    expect(await (await functions.fetch("/function/app")).json()).toEqual(["overloaded", { done: false, value: null }])
+  })
+})
