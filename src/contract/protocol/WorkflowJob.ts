@@ -6,6 +6,9 @@ export const name = ".workflow"
 
 export const path: string = TypedJobs.prefix + name
 
+/** The limit on its body, which is that of the queue. `--body` does not apply. */
+export const maxBytes = 1024 * 1024
+
 /** Whether a job's URL might reach the engine, also in a function that strips a prefix or decodes its path. */
 export const isReserved = (url: string): boolean =>
   url.replace(/%([0-7][\da-f])/gi, (_, code: string) => String.fromCharCode(parseInt(code, 16)))

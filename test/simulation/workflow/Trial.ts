@@ -1,9 +1,12 @@
 /** Runs a generated program on Shoal's engine, with each fault in turn, and compares it with its oracle. */
-import { Effect, Layer, Schema } from "effect"
+import { Effect, Layer, Logger, ManagedRuntime, Schema } from "effect"
 import { Activity, DurableClock, DurableDeferred, Workflow, type WorkflowEngine } from "effect/workflow"
 import { isDeepStrictEqual } from "node:util"
+import * as Triggers from "../../../src/sdk/effect/Triggers.ts"
+import * as Functions from "../../../src/sdk/Functions.ts"
 import * as Execution from "../../../src/sdk/workflow/Execution.ts"
-import { declare, start, type World } from "../../sdk/workflow/World.ts"
+import { declare, start, statusOf, type World } from "../../sdk/workflow/World.ts"
+import { Host } from "./Host.ts"
 import * as Oracle from "./Oracle.ts"
 import { type Act, generate, type Node, type Program, type Steps, toEffect } from "./Program.ts"
 
@@ -91,26 +94,57 @@ const toHandlers = ({ body }: Program, effects: Effects) => {
   )
 }
 
-export const effect: Api = {
-  name: "effect",
-  generate,
-  oracle: Oracle.run,
-  start: async (program, effects) => {
-    const world = await start(toHandlers(program, effects), settings)
-    const inputOf = Effect.fnUntraced(function*(name: string) {
-      if (name === "start") return yield* Main.execute({ id: "a" }, { discard: true })
-      const executionId = yield* Main.executionId({ id: "a" })
-      if (name === "cancel") return yield* Main.interrupt(executionId)
-      const token = DurableDeferred.tokenFromExecutionId(signalOf(name), { workflow: Main, executionId })
-      return yield* DurableDeferred.succeed(signalOf(name), { token, value: name })
-    })
-    return {
-      ...world,
-      send: async (name) => await world.call(inputOf(name)) !== 500,
-      result: async () => String(await world.status(Main))
+const inputOf = Effect.fnUntraced(function*(name: string) {
+  if (name === "start") return yield* Main.execute({ id: "a" }, { discard: true })
+  const executionId = yield* Main.executionId({ id: "a" })
+  if (name === "cancel") return yield* Main.interrupt(executionId)
+  const token = DurableDeferred.tokenFromExecutionId(signalOf(name), { workflow: Main, executionId })
+  return yield* DurableDeferred.succeed(signalOf(name), { token, value: name })
+})
+
+const startOnHost: Api["start"] = async (program, effects) => {
+  const host = new Host()
+  const triggers: Triggers.Triggers["Service"] = new Map()
+  const platform = { name: "app", server: "", kv: () => host.kv, enqueue: host.enqueue, cancel: async () => null }
+  const runtime = ManagedRuntime.make(
+    toHandlers(program, effects).pipe(
+      Layer.provideMerge(Functions.layerWorkflows("FLOWS")),
+      Layer.provide([
+        Layer.succeed(Functions.Platform, platform),
+        Layer.succeed(Triggers.Triggers, triggers),
+        Logger.layer([])
+      ])
+    )
+  )
+  await host.succeeds(runtime.context())
+  host.handle = async ({ body, deadline, id: callId, signal }) => {
+    const handled = Effect.all(triggers.values().map((handle) => handle({ text: Effect.succeed(body) } as never)))
+    const call = { callId, deadline, base: "", client: undefined }
+    const [response] = await runtime.runPromise(Effect.provideService(handled, Functions.Call, call), { signal })
+    if (response?.status !== 204) throw new Error("the job failed")
+  }
+  return {
+    ...host,
+    send: (name) => host.succeeds(runtime.runPromise(inputOf(name))),
+    result: () => {
+      host.failStep(Infinity)
+      return runtime.runPromise(Effect.map(statusOf(Main), String))
     }
   }
 }
+
+const startAsFunction: Api["start"] = async (program, effects) => {
+  const world = await start(toHandlers(program, effects), settings)
+  return {
+    ...world,
+    send: async (name) => await world.call(inputOf(name)) !== 500,
+    result: async () => String(await world.status(Main))
+  }
+}
+
+export const effect: Api = { name: "effect", generate, oracle: Oracle.run, start: startAsFunction }
+
+export const apis: ReadonlyArray<Api> = [effect, { ...effect, name: "effect-fast", start: startOnHost }]
 
 const play = async (api: Api, program: Program, fault: Fault): Promise<Played> => {
   const effects = new Effects()

@@ -1,7 +1,7 @@
 /** Compares generated workflows with the same code without replays. Each also runs with a fault at each of its writes, and
  * with a crash in each of its activities.
  *
- * Usage: npm run sim -- workflow [--seeds 1000] [--from 1] [--no-faults] */
+ * Usage: npm run sim -- workflow [--seeds 1000] [--from 1] [--no-faults] [--api effect-fast|effect] */
 import process from "node:process"
 import { parseArgs } from "node:util"
 import * as Trial from "./Trial.ts"
@@ -11,7 +11,7 @@ const { values } = parseArgs({
   options: {
     seeds: { type: "string", default: "1000" },
     from: { type: "string", default: "1" },
-    api: { type: "string", default: "effect" },
+    api: { type: "string", default: "effect-fast" },
     faults: { type: "boolean", default: true }
   }
 })
@@ -19,11 +19,14 @@ const { values } = parseArgs({
 // Many activities fail, and their stack traces are costly.
 Error.stackTraceLimit = 0
 
+const api = Trial.apis.find(({ name }) => name === values.api)
+if (api === undefined) throw new Error(`unknown API: ${values.api}`)
+
 let failed = 0
 let runs = 0
 for (let count = 0; count < Number(values.seeds); count++) {
   const seed = Number(values.from) + count
-  const difference = await Trial.run({ api: Trial.effect, seed, faults: values.faults, onRun: () => runs++ })
+  const difference = await Trial.run({ api, seed, faults: values.faults, onRun: () => runs++ })
   if (difference !== undefined) console.log(difference, `(${++failed})`)
 }
 

@@ -62,7 +62,7 @@ export const describeReceipt = (callId: string, { duplicate, shortfall }: JobLin
 
 /** `--body` limits what callers send. A workflow's own jobs carry its payloads and results, so only the queue limits them. */
 export const bodyLimitOf = ({ limits }: Version, url: string): number =>
-  url === WorkflowJob.path ? JobPolicy.maxBodyBytes : Math.min(limits.bodyBytes, JobPolicy.maxBodyBytes)
+  url === WorkflowJob.path ? WorkflowJob.maxBytes : Math.min(limits.bodyBytes, JobPolicy.maxBodyBytes)
 
 export const tooLarge = (limit: number): CallError.Detail => ({
   message: `the body of an async call is limited to ${limit} bytes; store the data elsewhere and send a reference`
