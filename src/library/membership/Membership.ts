@@ -32,7 +32,6 @@ import * as Config from "./Config.ts"
 import * as Discovery from "./Discovery.ts"
 import * as ExitChecks from "./ExitChecks.ts"
 import * as Lease from "./lease/Lease.ts"
-import type { Link } from "./lease/Mail.ts"
 import { MessageSender } from "./MessageSender.ts"
 import type * as Metrics from "./Metrics.ts"
 import * as Shell from "./Shell.ts"
@@ -214,7 +213,7 @@ export interface Service {
   ) => Effect.Effect<void, InvalidMember | HasLeft>
 }
 
-const linkOf = (shell: Shell.Shell, self: () => Member): Link => {
+const linkOf = (shell: Shell.Shell, self: () => Member): Lease.Link => {
   const { broadcast, send } = new MessageSender(shell)
   return {
     self: Effect.sync(self),
@@ -265,7 +264,10 @@ const make = Effect.fnUntraced(function*(
     })
   const self = () => copy({ ...Swim.self(swim), meta: announced }) // `SetMeta` may still be queued
   const link = linkOf(shell, self)
-  const leases = yield* Lease.make(link)
+  const leases = yield* Lease.make(link, {
+    sendOnce: (to, kind, payload) => shell.offer({ _tag: "SendOnce", to, kind, payload }),
+    listen: (kind, listener) => void shell.messages.listeners.set(kind, listener)
+  })
   return Membership.of({
     ...link,
     leases,

@@ -8,7 +8,7 @@ import * as Effect from "effect/Effect"
 import * as Queue from "effect/Queue"
 import * as Result from "effect/Result"
 import * as Stream from "effect/Stream"
-import type { MemberId } from "../swim/Member.ts"
+import type { MemberId, Run } from "../swim/Member.ts"
 import type * as Swim from "../swim/Swim.ts"
 import * as Compression from "../wire/Compression.ts"
 import * as Broadcast from "./Broadcast.ts"
@@ -23,7 +23,12 @@ interface Delivery {
 
 type Reader = Queue.Queue<Delivery, Broadcast.SlowReader | Cause.Done>
 
+/** Runs inside the actor's turn, so it must be quick. */
+export type Listener = (from: Run, payload: Uint8Array) => void
+
 export class Messages {
+  /** By kind, for the messages that are sent only once. */
+  readonly listeners = new Map<string, Listener>()
   private readonly readers = new Map<string, Set<Reader>>()
   private readonly outcomes = new Map<number, Deferred.Deferred<string | undefined>>()
   private readonly counters: Counters
@@ -41,8 +46,9 @@ export class Messages {
       const { kind, origin, payload } = event.broadcast
       this.deliver({ kind, origin, payload, direct: false })
     } else if (event._tag === "Received") {
-      const { from, kind, payload } = event.message
-      this.deliver({ kind, origin: from, payload, direct: true })
+      const { bootId, from, kind, once, payload } = event.message
+      if (once === true) this.listeners.get(kind)?.({ id: from, bootId }, payload)
+      else this.deliver({ kind, origin: from, payload, direct: true })
     } else if (event._tag === "Sent") {
       const outcome = this.outcomes.get(event.token)
       this.outcomes.delete(event.token)

@@ -70,6 +70,15 @@ export const send = (core: Core.Core, options: SendOptions): void => {
   scheduleRetransmit(core)
 }
 
+/** Costs one datagram and no timer, for a sender that notices a loss by itself. */
+export const sendOnce = (core: Core.Core, to: Member.Run, kind: string, payload: Uint8Array): void => {
+  const row = Members.findActive(core.table, to)
+  if (core.status === "left" || row < 0) return
+
+  const message = { ...create(core, to.id, { bootId: to.bootId, seq: 0, base: 0, kind, payload }), once: true }
+  Outgoing.sendOnly(core, Members.identity(core.table, row).address, [message])
+}
+
 const sendThroughRelay = (core: Core.Core, recipient: number, messages: ReadonlyArray<Message.Direct>): void => {
   const { routes, table } = core
   const accept = (row: number): boolean =>
@@ -194,6 +203,7 @@ export const receive = (core: Core.Core, message: Message.Direct, from: Member.A
   if (message.to !== core.self.id || message.toBoot !== core.self.bootId) {
     return Core.reject(core, "message-for-another", from)
   }
+  if (message.once === true) return Core.notify(core, { _tag: "Received", message })
 
   let inbox = core.direct.inboxes.get(message.from)
   if (inbox === undefined || inbox.bootId !== message.bootId) {

@@ -139,7 +139,8 @@ export const Have = Schema.TaggedStruct("Have", {
 })
 
 /** A user message to the process with boot ID `toBoot`. Sequence numbers below `base` will not be retransmitted.
- * `relay` asks the receiver to forward the message to its recipient. */
+ * `relay` asks the receiver to forward the message to its recipient. A message that is sent only `once` has no sequence
+ * number, and is not acknowledged. */
 export const Direct = Schema.TaggedStruct("Direct", {
   from: MemberIdSchema,
   bootId: Whole,
@@ -149,7 +150,8 @@ export const Direct = Schema.TaggedStruct("Direct", {
   base: Whole,
   kind: Schema.String,
   payload: Schema.Uint8Array,
-  relay: Schema.optionalKey(Schema.Boolean)
+  relay: Schema.optionalKey(Schema.Boolean),
+  once: Schema.optionalKey(Schema.Boolean)
 })
 
 /** Acknowledges a `Direct` message. `bootId` identifies the process that sent that message. `relayed` is set by

@@ -21,6 +21,8 @@ export type Command =
     readonly urgent?: boolean | undefined
     readonly invalidates?: ReadonlyArray<string> | undefined
   }
+  /** Sends one datagram to a process, which may lose it. A member on 0.11.0 would mistake it for a `Send`. */
+  | { readonly _tag: "SendOnce"; readonly to: Member.Run; readonly kind: string; readonly payload: Uint8Array }
   /** Sends a message to one member. A `Sent` event with the same token reports the outcome. */
   | {
     readonly _tag: "Send"

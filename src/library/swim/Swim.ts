@@ -354,6 +354,8 @@ const runCommand = (core: Core.Core, command: Command): void => {
       return Broadcasts.publish(core, command)
     case "Send":
       return Direct.send(core, command)
+    case "SendOnce":
+      return Direct.sendOnce(core, command.to, command.kind, command.payload)
     case "Forget":
       return Rumor.forget(core, command.id)
     case "Configure":

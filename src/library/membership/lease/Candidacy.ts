@@ -32,6 +32,8 @@ export interface Step {
   readonly known: Electorate.Known
   readonly wish: LeaseAction | undefined
   readonly to: ReadonlyArray<Member>
+  /** The voters that need only a renewal, instead of `wish`. */
+  readonly renewing: ReadonlyArray<Member>
 }
 
 /** Why a candidate cannot get the lease. */
@@ -95,6 +97,22 @@ export class Candidacy {
     const update = { askedAt: undefined, heardAt: this.ballot.time, knows: Electorate.signature(knows) }
     Object.assign(this.#contactOf(from), update)
     Ballot.recordVote(this.ballot, from.id, answer)
+  }
+
+  recordRenewal(from: Run, at: number): void {
+    const { candidate, fence, time } = this.ballot
+    const contact = this.#contactOf(from)
+    contact.askedAt = undefined
+    contact.heardAt = time
+    Ballot.recordVote(this.ballot, from.id, { candidate, at, granted: true, fence, left: 0 })
+  }
+
+  /** Whether a voter has granted this term's last request, and has nothing to learn. */
+  #isCurrent(member: Run, signature: string): boolean {
+    const { askedAt, knows } = this.#contactOf(member)
+    const { fence, time, votes } = this.ballot
+    const vote = votes.get(member.id)
+    return askedAt === undefined && knows === signature && vote?.fence === fence && vote.until > time
   }
 
   #isDeaf(member: Run): boolean {
@@ -201,14 +219,16 @@ export class Candidacy {
       ballot.due = Math.min(ballot.due, ballot.next)
       this.#pollMs = Math.min(deafMs, 2 * this.#pollMs)
     }
-    if (wish === undefined) return { known, wish, to: [] }
+    if (wish === undefined) return { known, wish, to: [], renewing: [] }
 
-    const to = this.#recipients(situation, observation)
-    if (wish !== "release") { for (const member of to) this.#contactOf(member).askedAt ??= ballot.time }
+    const recipients = this.#recipients(situation, observation)
+    const isCalm = this.isLeading && this.#proposal === undefined
+    const renewing = isCalm ? recipients.filter((member) => this.#isCurrent(member, Electorate.signature(known))) : []
+    if (wish !== "release") { for (const member of recipients) this.#contactOf(member).askedAt ??= ballot.time }
     for (const [id, { bootId }] of this.#contacts) {
       if (!census.isListed(id, bootId) && this.#contacts.delete(id)) ballot.votes.delete(id)
     }
-    return { known, wish, to }
+    return { known, wish, to: recipients.filter((member) => !renewing.includes(member)), renewing }
   }
 
   /** The members that may have granted it the lease. */

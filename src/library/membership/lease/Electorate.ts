@@ -40,9 +40,13 @@ export const all = ({ current, proposed }: Known): ReadonlyArray<Electorate> =>
 
 export const seats = (known: Known): ReadonlyArray<Seat> => all(known).flatMap((each) => each.seats)
 
-/** Equal for equal knowledge. */
-export const signature = (known: Known): string =>
+const signatures = new WeakMap<Known, string>()
+
+const sign = (known: Known): string =>
   JSON.stringify([known.current === null, all(known).map(({ fence, seats, serial }) => [fence, serial, seats])])
+
+/** Equal for equal knowledge. */
+export const signature = (known: Known): string => signatures.getOrInsertComputed(known, sign)
 
 export const compare = (a: Electorate, b: Electorate): number => a.fence - b.fence || a.serial - b.serial
 

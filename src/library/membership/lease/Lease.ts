@@ -17,9 +17,10 @@ import { Census } from "./Census.ts"
 import { Leases, type Options, type Slot, type Term } from "./Leases.ts"
 import { type Link, Mail } from "./Mail.ts"
 import { AcceptLoss } from "./Note.ts"
+import { type Datagrams, Renewals } from "./Renewals.ts"
 import * as Voter from "./Voter.ts"
 
-export type { Options, Term, Wait }
+export type { Link, Options, Term, Wait }
 
 /** This member's side of one lease. */
 export interface Handle {
@@ -82,7 +83,7 @@ const handleOf = (leases: Leases, slot: Slot, wake: () => void): Handle => ({
     })))
 })
 
-export const make = Effect.fnUntraced(function*(link: Link): Effect.fn.Return<Service, never, Scope.Scope> {
+export const make = Effect.fnUntraced(function*(link: Link, datagrams: Datagrams): Effect.fn.Return<Service, never, Scope.Scope> {
   const clock = yield* Clock.Clock
   const scope = yield* Effect.scope
   const context = yield* Effect.context<never>()
@@ -98,7 +99,11 @@ export const make = Effect.fnUntraced(function*(link: Link): Effect.fn.Return<Se
     receive: (from, entry) => leases.receive(from, entry),
     onDelivered: (to, asks) => leases.recordDelivery(to, asks)
   })
-  const leases: Leases = new Leases({ id, bootId }, { clock, mail, wake, later })
+  const renewals = new Renewals({ id, bootId }, datagrams, {
+    renew: (renewal) => leases.renew(renewal),
+    onRenewed: (by, renewal) => leases.recordRenewal(by, renewal)
+  })
+  const leases: Leases = new Leases({ id, bootId }, { clock, mail, renewals, wake, later })
   const alarm = Alarm.make({ clock, scope, ring: wake })
   let isCensusStale = true
 

@@ -12,6 +12,7 @@ import * as Fence from "./Fence.ts"
 import type { Mail } from "./Mail.ts"
 import type { Entry } from "./Note.ts"
 import type { Basis } from "./Quorum.ts"
+import type { Renewals } from "./Renewals.ts"
 import * as Voter from "./Voter.ts"
 
 export interface Term {
@@ -44,6 +45,7 @@ export interface Slot extends Options {
 interface Parts {
   readonly clock: Clock.Clock
   readonly mail: Mail
+  readonly renewals: Renewals
   /** Requests a call of `step`. */
   readonly wake: () => void
   readonly later: (ms: number, act: () => void) => void
@@ -59,6 +61,7 @@ export class Leases {
   readonly #self: Run
   readonly #clock: Clock.Clock
   readonly #mail: Mail
+  readonly #renewals: Renewals
   readonly #wake: () => void
   readonly #later: (ms: number, act: () => void) => void
   /** Each voter is one process, so it has made no promise before it started. */
@@ -70,6 +73,7 @@ export class Leases {
     this.#self = self
     this.#clock = parts.clock
     this.#mail = parts.mail
+    this.#renewals = parts.renewals
     this.#wake = parts.wake
     this.#later = parts.later
   }
@@ -110,6 +114,19 @@ export class Leases {
     this.#wake()
   }
 
+  renew(renewal: Voter.Renewal): boolean {
+    return !this.#isRetired && Voter.renew(this.#voter, renewal, monotonicMillis(this.#clock))
+  }
+
+  /** Needs no step, because it can only postpone the end of a term. */
+  recordRenewal(from: Run, { at, candidate }: Voter.Renewal): void {
+    for (const { candidacy } of this.slots) {
+      if (candidacy?.ballot.candidate !== candidate || !this.census.isListed(from.id, from.bootId)) continue
+      Ballot.advanceClock(candidacy.ballot, this.#times())
+      candidacy.recordRenewal(from, at)
+    }
+  }
+
   #ask(slot: Slot, { ballot }: Candidacy, wish: Voter.LeaseAction, to: ReadonlyArray<MemberId>): void {
     const { candidate, fence, time: at } = ballot
     const { election } = slot
@@ -137,10 +154,14 @@ export class Leases {
 
     const term = candidacy.isLeading ? candidacy.ballot.fence : undefined
     const { census, mayFound } = this
-    const { known, to, wish } = candidacy.step({ ...times, census, mayFound, copies, known: this.knownOf(election) })
+    const observation = { ...times, census, mayFound, copies, known: this.knownOf(election) }
+    const { known, renewing, to, wish } = candidacy.step(observation)
     this.#known.set(election, known)
     if (term !== undefined && (!candidacy.isLeading || candidacy.ballot.fence !== term)) return this.#end(slot)
-    if (wish === undefined) return
+
+    const { ballot } = candidacy
+    for (const voter of renewing) this.#renewals.post(voter, { election, candidate: ballot.candidate, at: ballot.time })
+    if (wish === undefined || to.length === 0) return
 
     this.#ask(slot, candidacy, wish, to.map(({ id }) => id))
     this.#wake()
@@ -169,7 +190,10 @@ export class Leases {
     const ballot = slot.candidacy?.ballot
     if (ballot?.state !== "leads") return
     Ballot.advanceClock(ballot, this.#times())
-    if (ballot.time >= ballot.heldUntil) this.advance(slot)
+    if (ballot.time < ballot.heldUntil) return
+
+    this.advance(slot)
+    this.#wake()
   }
 
   isBackedBy({ election }: Slot, members: ReadonlyArray<Run>): boolean {
@@ -209,6 +233,7 @@ export class Leases {
       slot.reported = state
       slot.onChange()
     }
+    this.#renewals.flush()
     return due
   }
 

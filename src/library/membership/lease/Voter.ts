@@ -25,6 +25,9 @@ export interface LeaseRequest {
   readonly fence: number
 }
 
+/** Asks for more of a lease that the voter has granted, with the same fence. */
+export type Renewal = Pick<LeaseRequest, "at" | "candidate" | "election">
+
 export interface LeaseResponse {
   readonly candidate: number
   readonly at: number
@@ -98,6 +101,15 @@ export const judge = (
   const lease = { candidate, holder: from, at: ask.at, until: now + self.lease, fence: Math.max(fence, ask.fence) }
   self.leases.set(election, lease)
   return { ...answer, granted: true, fence: lease.fence }
+}
+
+/** Extends only an unbroken lease, so a renewal that arrives late cannot undo a release. */
+export const renew = (self: Voter, { at, candidate, election }: Renewal, now: number): boolean => {
+  const known = self.leases.get(election)
+  if (known?.candidate !== candidate || known.until <= now || at < known.at) return false
+
+  self.leases.set(election, { ...known, at, until: now + self.lease })
+  return true
 }
 
 /** When a leader leaves the cluster, it gets this fraction of the lease duration to stop its work. */
