@@ -88,10 +88,10 @@ export type Event =
 /** `Start` replaces the running work with that of the new duty. `Release` discards the full copy. */
 export type Output = "Start" | "Release"
 
-/** A master's ticks are this far apart. All durations are in milliseconds. */
-export const tickInterval = 250
+/** A master's ticks are this far apart, and coincide with its heartbeats. All durations are in milliseconds. */
+export const tickInterval = 200
 /** A master whose tick is this late was paused. Gossip may have replaced it, even if its witnesses are more patient. */
-const maxTickGap = 3 * tickInterval
+const maxTickGap = 750
 /** A member that no longer needs its copy keeps it current for this long, while the new replicas load theirs. */
 const lingerTime = 15_000
 const donorTime = 5000

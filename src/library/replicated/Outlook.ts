@@ -52,9 +52,27 @@ export const replicas = ({ topology }: ClusterState): ReadonlyArray<Run> => topo
 export const lapses = ({ election, topology }: ClusterState, now: number): number =>
   BeatSender.countLapses(election, topology, now)
 
+/** The part of a view that changes only with the roles, and its inputs. */
+export interface Layout extends Placement, Pick<View, "isStandby" | "replicas"> {
+  readonly assignment: Topology.Topology["assignment"]
+}
+
+/** Returns `last` if it still applies, because every tick needs a view. */
+export const layoutOf = ({ self, topology }: ClusterState, placement: Placement, last?: Layout): Layout => {
+  const { assignment } = topology
+  if (last?.assignment === assignment && last.spreadBy === placement.spreadBy) return last
+
+  return {
+    assignment,
+    spreadBy: placement.spreadBy,
+    isStandby: isStandby(topology, self) || extraHolders(topology, placement).some(({ id }) => id === self.id),
+    replicas: Topology.replicasOf(topology, self.id)
+  }
+}
+
 export const viewOf = (
   { election, role, self, handover, topology }: ClusterState,
-  placement: Placement,
+  layout: Layout,
   now: number
 ): View => ({
   self,
@@ -63,8 +81,8 @@ export const viewOf = (
   rival: election.rival,
   lapses: BeatSender.countLapses(election, topology, now),
   followsMaster: role === "replica" || HandoverDriver.isFollowing(handover),
-  isStandby: isStandby(topology, self) || extraHolders(topology, placement).some(({ id }) => id === self.id),
-  replicas: Topology.replicasOf(topology, self.id)
+  isStandby: layout.isStandby,
+  replicas: layout.replicas
 })
 
 /** The other members that a master asks about their copies. Those in `also` count even if they have left or failed. */

@@ -19,9 +19,9 @@ export const sendDue = (self: ElectionState, topology: Topology.Topology, now: n
   beats.lapses = countLapses(self, topology, now)
   beats.sentAt = now
 
-  // Keep to the schedule, but do not catch up on missed heartbeats with a burst.
+  // Leases and states keep to multiples of their intervals too, so an idle master and its witnesses wake once for all.
   const interval = Timing.beatInterval(topology.active.length)
-  beats.nextAt = Math.max(beats.nextAt + interval, now + interval / 2)
+  beats.nextAt = now - now % interval + interval
 
   out.push({ _tag: "Beat", reign, witnesses: Witness.appoint(self, topology) })
 }

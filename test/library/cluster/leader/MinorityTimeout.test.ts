@@ -42,6 +42,8 @@ describe.each(["layer", "layerNode"] as const)("minorityTimeout with Leader.%s",
   it.effect("does not hold up a majority", () =>
     Effect.gen(function*() {
       const { a, leadersAfter } = yield* start
+      // Halfway between two heartbeats.
+      yield* TestClock.adjust(100)
       yield* a.vanish
       assert.strictEqual(yield* leadersAfter(strategy === "layer" ? 15 : 1.5), "ab")
     }))
