@@ -22,6 +22,7 @@ import { copy, maxMeta, type Member, type MemberId, type Run, StatusSchema } fro
 import { maxItemBytes, maxKeyBytes, State } from "../swim/Message.ts"
 import type { Params } from "../swim/Params.ts"
 import * as RollCall from "../swim/RollCall.ts"
+import * as SeedMajority from "../swim/SeedMajority.ts"
 import { isAdmitting } from "../swim/state/SyncState.ts"
 import * as Swim from "../swim/Swim.ts"
 import { isValid } from "../wire/MessageLimits.ts"
@@ -32,6 +33,7 @@ import * as Config from "./Config.ts"
 import * as Discovery from "./Discovery.ts"
 import * as ExitChecks from "./ExitChecks.ts"
 import * as Lease from "./lease/Lease.ts"
+import type { Link } from "./lease/Mail.ts"
 import { MessageSender } from "./MessageSender.ts"
 import type * as Metrics from "./Metrics.ts"
 import * as Shell from "./Shell.ts"
@@ -213,7 +215,7 @@ export interface Service {
   ) => Effect.Effect<void, InvalidMember | HasLeft>
 }
 
-const linkOf = (shell: Shell.Shell, self: () => Member): Lease.Link => {
+const linkOf = (shell: Shell.Shell, self: () => Member): Link => {
   const { broadcast, send } = new MessageSender(shell)
   return {
     self: Effect.sync(self),
@@ -264,7 +266,9 @@ const make = Effect.fnUntraced(function*(
     })
   const self = () => copy({ ...Swim.self(swim), meta: announced }) // `SetMeta` may still be queued
   const link = linkOf(shell, self)
-  const leases = yield* Lease.make(link, {
+  const leases = yield* Lease.make({
+    ...link,
+    awaitedSeeds: () => SeedMajority.awaited(swim).map(Transport.formatAddress),
     sendOnce: (to, kind, payload) => shell.offer({ _tag: "SendOnce", to, kind, payload }),
     listen: (kind, listener) => void shell.messages.listeners.set(kind, listener)
   })

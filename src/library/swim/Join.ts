@@ -78,6 +78,7 @@ const withSeeds = (
 
 const makeSeed = (core: Core.Core, address: Member.Address, until: number): Seed => ({
   address,
+  contacts: [{ address, outcome: "silent" }],
   member: undefined,
   round: undefined,
   isExplored: false,
@@ -203,9 +204,22 @@ export const onResolved = (core: Core.Core, stream: Stream, addresses: ReadonlyA
   const seed = seedOf(core, stream)
   if (seed === undefined) return
 
+  const round = SeedRound.start(addresses, core.self.address)
+  const contactOf = (address: Member.Address): JoinState.Contact =>
+    seed.contacts.find((known) => Member.sameAddress(known.address, address)) ?? { address, outcome: "silent" }
+  const own = round.includesSelf ? [{ address: core.self.address, outcome: "self" } as const] : []
+  if (addresses.length > 0) seed.contacts = [...own, ...round.untried.map(({ address }) => contactOf(address))]
+
   seed.busy = false
-  continueRound(core, seed, SeedRound.start(addresses, core.self.address))
+  continueRound(core, seed, round)
   contact(core)
+}
+
+const recordContact = (seed: Seed, address: Member.Address, outcome: JoinState.Contact["outcome"]): void => {
+  seed.contacts = seed.contacts.map((known) => {
+    const isFinal = known.outcome === "peer" || known.outcome === "self"
+    return isFinal || !Member.sameAddress(known.address, address) ? known : { address, outcome }
+  })
 }
 
 /** Handles the end of a peer's half of any exchange, whichever side opened it. This is where a join completes. */
@@ -284,6 +298,9 @@ export const onOutcome = (core: Core.Core, stream: Stream, error: string | undef
   seed.busy = false
 
   const connection = stream.opened ? "accepted" : isRefused ? "refused" : "silent"
+  if (error === undefined) recordContact(seed, stream.address, stream.ourselves ? "self" : "peer")
+  else recordContact(seed, stream.address, connection === "refused" ? "refused" : "silent")
+
   if (error !== undefined) continueRound(core, seed, SeedRound.afterFailure(round, error, connection))
   else if (stream.ourselves) continueRound(core, seed, SeedRound.afterSelf(round))
   else onResponse(core, seed, stream, round)

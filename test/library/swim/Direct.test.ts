@@ -29,6 +29,19 @@ const received = (machine: Machine): Array<number> =>
   machine.events.filter(isReceived).map(({ message }) => message.seq)
 
 describe("Direct", () => {
+  it("neither repeats nor acknowledges a message that is sent once", () => {
+    const machine = among(3)
+    machine.answers = true
+    machine.command({ _tag: "SendOnce", to: { id: id(1), bootId: 1001 }, kind: "k", payload: new Uint8Array(10) })
+    machine.advance(1000)
+    assert.lengthOf(machine.sentOf("Direct"), 1)
+
+    machine.receive(1, direct(0, { once: true }))
+    assert.isEmpty(machine.sentOf("DirectAck"))
+    machine.receive(1, direct(0))
+    assert.deepStrictEqual(received(machine), [0, 0])
+  })
+
   it("retransmits a message until it is acknowledged", () => {
     const machine = among(3)
     machine.answers = true

@@ -31,12 +31,18 @@ export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
   /** Set if this member is still waiting for its first contact with the cluster. */
   isJoining: Schema.optionalKey(Schema.Boolean),
   /** Set unless the voters are a fixed list. More voters than `needed` may then have to respond. */
-  followsMembership: Schema.optionalKey(Schema.Boolean)
+  followsMembership: Schema.optionalKey(Schema.Boolean),
+  /** The addresses of the silent seeds, if there are too many of them to start a new cluster. */
+  seeds: Schema.optionalKey(Schema.Array(Schema.String))
 }) {
   override get message(): string {
     if (this.isJoining === true) {
       return `cannot elect a leader for "${this.election}": this member has not reached any other member yet; `
         + "start one of its seeds, or check its `join` addresses, label and key"
+    }
+    if (this.seeds !== undefined) {
+      return `cannot elect a leader for "${this.election}": it ${describeSeeds(this.seeds)}; `
+        + "start or reconnect them, or remove those that are gone for good from `join`"
     }
     if (this.followsMembership === true) {
       return `cannot elect a leader for "${this.election}": it ${describeWait(this.missing.map(({ voter }) => voter))}`
@@ -52,6 +58,10 @@ export class NoMajority extends Schema.TaggedError<NoMajority>()("NoMajority", {
 export const describeWait = (missing: ReadonlyArray<string>): string =>
   `is waiting for ${missing.join(", ") || "its voters"}, which may be running behind a network failure; ` +
   "reconnect or restart them, or call `Membership.forget` for those that are gone for good"
+
+/** Completes a sentence about a lease that cannot be founded. */
+export const describeSeeds = (seeds: ReadonlyArray<string>): string =>
+  `is waiting for the seeds ${seeds.join(", ")}, which may belong to an earlier cluster behind a network failure`
 
 const causes = { absent: "stopped or unreachable", silent: "not configured as a voter, or overloaded" } as const
 

@@ -12,13 +12,14 @@ export const isLeased = (prefer: Preference = "consistency"): boolean => {
   throw new Error(`prefer must be "consistency" or "availability", but is ${JSON.stringify(prefer)}`)
 }
 
-const toVacancy = (election: string, { answered, missing }: Lease.Wait): Leadership.NoMajority =>
+const toVacancy = (election: string, { answered, missing, seeds }: Lease.Wait): Leadership.NoMajority =>
   new Leadership.NoMajority({
     election,
     needed: Math.min(answered.length + missing.length, answered.length + 1),
     answered,
     missing: missing.map(({ id, status }) => ({ voter: id, reason: isActive(status) ? "silent" : "absent" })),
-    followsMembership: true
+    followsMembership: true,
+    ...seeds.length > 0 && { seeds }
   })
 
 /** `elected` is the result of the election alone. */

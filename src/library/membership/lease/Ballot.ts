@@ -165,6 +165,18 @@ const majorityValue = (self: Ballot, value: (vote: Vote) => number): number => {
 export const isGrantedSince = (self: Ballot, at: number): boolean =>
   -majorityValue(self, ({ grantedAt }) => -grantedAt) >= at
 
+/** The voters that a leader need not ask this time, because they granted its last request and the others are a majority.
+ * If one of the others fails to answer, the last request still has one. */
+export const spare = (self: Ballot, own: MemberId): ReadonlySet<MemberId> => {
+  const lastAskedAfter = self.time - 1.5 * renewal * self.lease
+  const skipped = new Set<MemberId>()
+  for (const voter of self.voters) {
+    const isRecent = voter !== own && (self.votes.get(voter)?.grantedAt ?? -Infinity) > lastAskedAfter
+    if (isRecent && self.hasQuorum((other) => other !== voter && !skipped.has(other))) skipped.add(voter)
+  }
+  return skipped
+}
+
 /** Returns the time at which this member will no longer hold a majority of leases. If `fence` is given, only leases
  * with that fencing token count. */
 const end = (self: Ballot, fence?: number): number =>

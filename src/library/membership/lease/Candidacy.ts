@@ -24,6 +24,7 @@ export interface Observation {
   readonly census: Census
   readonly known: Electorate.Known
   readonly mayFound: boolean
+  readonly awaitedSeeds: ReadonlyArray<string>
   /** See `Lease.Options`. */
   readonly copies: (() => ReadonlyArray<Run> | undefined) | undefined
 }
@@ -42,6 +43,8 @@ export interface Wait {
   readonly missing: ReadonlyArray<Member>
   /** See `Quorum.lost`. */
   readonly lost: ReadonlyArray<MemberId>
+  /** The silent seeds, if the lease has yet to be founded and they may belong to an earlier cluster. */
+  readonly seeds: ReadonlyArray<string>
 }
 
 interface Contact {
@@ -65,6 +68,9 @@ export class Candidacy {
   #serial = 0
   #pollMs = minPollMs
   #situation: Quorum.Situation | undefined
+  /** The members whose votes could matter in `#situation`. */
+  #voters: ReadonlyArray<Member> = []
+  #awaitedSeeds: ReadonlyArray<string> = []
 
   /** Its fence will be higher than `after`. */
   constructor(self: Run, options: Pick<Ballot.Ballot, "candidate" | "now" | "wall"> & { readonly after: number }) {
@@ -153,14 +159,17 @@ export class Candidacy {
     return Electorate.merge(known, { current: proposal.electorate, proposed: [] })
   }
 
-  #propose(known: Electorate.Known, observation: Observation): Electorate.Known {
-    const { census, copies } = observation
+  #propose(
+    known: Electorate.Known,
+    { census, copies }: Observation,
+    favorites: ReadonlyArray<Member>
+  ): Electorate.Known {
     if (this.#proposal !== undefined || (copies !== undefined && copies() === undefined)) return known
 
     const seated = Electorate.seats(known).map(([, bootId]) => bootId)
     const isFit = (member: Member): boolean =>
       seated.includes(member.bootId) ? !this.#isSilent(member) : this.#hasAnswered(member)
-    const seats = [this.#self, ...this.#favorites(observation).filter(isFit)].slice(0, maxVoters).map(Electorate.seatOf)
+    const seats = [this.#self, ...favorites.filter(isFit)].slice(0, maxVoters).map(Electorate.seatOf)
     if (known.proposed.length === 0 && seats.join() === known.current?.seats.join()) return known
 
     // One copy would not survive a crash, so the last other voter keeps its seat until it is gone.
@@ -179,6 +188,7 @@ export class Candidacy {
     const elders = census.elders.filter((member) => !this.#isDeaf(member))
     const situation = { known, census, elders, mayFound, guardsData: copies !== undefined, isLossAccepted }
     const voters = Quorum.voters(situation)
+    this.#voters = voters
     for (const voter of voters) this.#contactOf(voter)
     ballot.voters = voters.map(({ id }) => id)
     ballot.hasQuorum = (isPresent) => Quorum.decide(situation, isPresent) !== undefined
@@ -186,29 +196,44 @@ export class Candidacy {
   }
 
   /** A holder also asks those that should become voters, and tells each elder of its electorate once. */
-  #recipients(situation: Quorum.Situation, observation: Observation): ReadonlyArray<Member> {
+  #recipients(situation: Quorum.Situation, favorites: ReadonlyArray<Member>): ReadonlyArray<Member> {
     const signature = Electorate.signature(situation.known)
-    const favorites = this.#favorites(observation).filter((member) => !this.#isSilent(member)).slice(0, maxVoters - 1)
+    const responsive = favorites.filter((member) => !this.#isSilent(member)).slice(0, maxVoters - 1)
     const uninformed = situation.elders.filter((member) => this.#contactOf(member).knows !== signature)
-    const returning = this.#favorites(observation).filter((member) => this.#isSilent(member))
-    return [...new Set([...Quorum.voters(situation), ...favorites, ...returning, ...uninformed])]
+    const returning = favorites.filter((member) => this.#isSilent(member))
+    return [...new Set([...this.#voters, ...responsive, ...returning, ...uninformed])]
       .filter(({ status }) => isActive(status))
+  }
+
+  /** While every voter keeps up, they take turns. */
+  #divide(recipients: ReadonlyArray<Member>, known: Electorate.Known): Pick<Step, "renewing" | "to"> {
+    if (!this.isLeading || this.#proposal !== undefined) return { to: recipients, renewing: [] }
+
+    const signature = Electorate.signature(known)
+    const renewing = recipients.filter((member) => this.#isCurrent(member, signature))
+    const to = recipients.filter((member) => !renewing.includes(member))
+    if (to.length > 0 || renewing.length < this.#voters.length) return { to, renewing }
+
+    const spare = Ballot.spare(this.ballot, this.#self.id)
+    return { to, renewing: renewing.filter(({ id }) => !spare.has(id)) }
   }
 
   step(observation: Observation): Step {
     const { ballot } = this
     const { census, now, wall } = observation
     let known = observation.known
+    this.#awaitedSeeds = observation.awaitedSeeds
 
     Ballot.advanceClock(ballot, { now, wall })
     if (this.isLeading && ballot.time < ballot.heldUntil) known = this.#retireGone(known, census)
     let situation = this.#count(known, observation)
     let wish = Ballot.step(ballot, { now, wall, older: 0 })
+    const favorites = this.#favorites(observation)
 
     if (this.isLeading) {
       this.basis ??= Quorum.decide(situation, (id) => (ballot.votes.get(id)?.until ?? 0) > ballot.time)
       const before = known
-      known = this.#propose(this.#commit(known), observation)
+      known = this.#propose(this.#commit(known), observation, favorites)
       if (known !== before) {
         situation = this.#count(known, observation)
         wish = "hold"
@@ -221,14 +246,13 @@ export class Candidacy {
     }
     if (wish === undefined) return { known, wish, to: [], renewing: [] }
 
-    const recipients = this.#recipients(situation, observation)
-    const isCalm = this.isLeading && this.#proposal === undefined
-    const renewing = isCalm ? recipients.filter((member) => this.#isCurrent(member, Electorate.signature(known))) : []
-    if (wish !== "release") { for (const member of recipients) this.#contactOf(member).askedAt ??= ballot.time }
+    const { renewing, to } = this.#divide(this.#recipients(situation, favorites), known)
+    const asked = wish === "release" ? [] : [...to, ...renewing]
+    for (const member of asked) this.#contactOf(member).askedAt ??= ballot.time
     for (const [id, { bootId }] of this.#contacts) {
       if (!census.isListed(id, bootId) && this.#contacts.delete(id)) ballot.votes.delete(id)
     }
-    return { known, wish, to: recipients.filter((member) => !renewing.includes(member)), renewing }
+    return { known, wish, to, renewing }
   }
 
   /** The members that may have granted it the lease. */
@@ -244,15 +268,16 @@ export class Candidacy {
     const situation = this.#situation
     if (situation === undefined || this.isLeading || ballot.time < ballot.begun + silenceMs) return undefined
 
-    const voters = Quorum.voters(situation)
+    const voters = this.#voters
     const answered = voters.filter((member) => this.#hasAnswered(member)).map(({ id }) => id)
     // A member that has just joined may not have had time to answer.
     const isExpected = (id: MemberId): boolean =>
       answered.includes(id) ||
       voters.some((member) => member.id === id && isActive(member.status) && !this.#isSilent(member))
-    if (Quorum.decide({ ...situation, mayFound: true }, isExpected) !== undefined) return undefined
+    const seeds = this.#awaitedSeeds
+    if (Quorum.decide({ ...situation, mayFound: seeds.length === 0 }, isExpected) !== undefined) return undefined
 
     const lost = [...new Set(Quorum.lost(situation).map(({ id }) => id))]
-    return { answered, missing: voters.filter(({ id }) => !answered.includes(id)), lost }
+    return { answered, missing: voters.filter(({ id }) => !answered.includes(id)), lost, seeds }
   }
 }

@@ -1,5 +1,5 @@
 /** Indexes the member list for a lease's candidates. PURE. */
-import { type BootId, isActive, type Member } from "../../swim/Member.ts"
+import { type BootId, isActive, type Member, type Run } from "../../swim/Member.ts"
 import * as Electorate from "./Electorate.ts"
 
 /** Bounds the members that a candidate asks. */
@@ -15,6 +15,8 @@ export class Census {
   /** The oldest members that have not left, including failed ones. They found a lease, and hear of each electorate. */
   readonly elders: ReadonlyArray<Member>
   readonly #byHash: ReadonlyMap<number, Member>
+  /** A master asks for these whenever its state changes. */
+  readonly #voters = new WeakMap<Electorate.Known, ReadonlyArray<Run>>()
 
   constructor(members: ReadonlyArray<Member>) {
     this.#byHash = new Map(members.map((member) => [Electorate.hashOf(member.id), member]))
@@ -31,6 +33,15 @@ export class Census {
     if (member === undefined) return { _tag: "unknown" }
     if (member.bootId !== bootId) return { _tag: "replaced", member }
     return { _tag: member.status === "left" ? "left" : "listed", member }
+  }
+
+  /** The other voters of every electorate. One that gossip does not list cannot be asked, so it never confirms a write. */
+  votersOf(known: Electorate.Known, self: Run): ReadonlyArray<Run> {
+    return this.#voters.getOrInsertComputed(known, () => {
+      const seats = new Map(Electorate.seats(known).map((seat) => [seat[1], seat]))
+      seats.delete(self.bootId)
+      return [...seats].map(([bootId, seat]) => ({ id: this.fateOf(seat).member?.id ?? self.id, bootId }))
+    })
   }
 
   isListed(id: Member["id"], bootId: BootId): boolean {

@@ -20,7 +20,13 @@ import { AcceptLoss } from "./Note.ts"
 import { type Datagrams, Renewals } from "./Renewals.ts"
 import * as Voter from "./Voter.ts"
 
-export type { Link, Options, Term, Wait }
+export type { Options, Term, Wait }
+
+/** What leases need from the member that runs them. */
+export interface Host extends Link, Datagrams {
+  /** The seeds that keep this member from founding a lease. See `SeedMajority`. */
+  readonly awaitedSeeds: () => ReadonlyArray<string>
+}
 
 /** This member's side of one lease. */
 export interface Handle {
@@ -83,7 +89,7 @@ const handleOf = (leases: Leases, slot: Slot, wake: () => void): Handle => ({
     })))
 })
 
-export const make = Effect.fnUntraced(function*(link: Link, datagrams: Datagrams): Effect.fn.Return<Service, never, Scope.Scope> {
+export const make = Effect.fnUntraced(function*(link: Host): Effect.fn.Return<Service, never, Scope.Scope> {
   const clock = yield* Clock.Clock
   const scope = yield* Effect.scope
   const context = yield* Effect.context<never>()
@@ -99,15 +105,23 @@ export const make = Effect.fnUntraced(function*(link: Link, datagrams: Datagrams
     receive: (from, entry) => leases.receive(from, entry),
     onDelivered: (to, asks) => leases.recordDelivery(to, asks)
   })
-  const renewals = new Renewals({ id, bootId }, datagrams, {
+  const renewals = new Renewals({ id, bootId }, link, {
     renew: (renewal) => leases.renew(renewal),
     onRenewed: (by, renewal) => leases.recordRenewal(by, renewal)
   })
   const leases: Leases = new Leases({ id, bootId }, { clock, mail, renewals, wake, later })
   const alarm = Alarm.make({ clock, scope, ring: wake })
   let isCensusStale = true
+  let awaitsSeeds = false
 
   const pass = Effect.gen(function*() {
+    if (awaitsSeeds) {
+      // A member that has heard of any voters has met the cluster, even if most of its seeds are gone.
+      leases.awaitedSeeds = leases.knowsVoters ? [] : link.awaitedSeeds()
+      leases.mayFound = leases.awaitedSeeds.length === 0
+      awaitsSeeds = !leases.mayFound
+      isCensusStale = true
+    }
     if (isCensusStale && [...leases.slots].some(({ isWanted }) => isWanted)) {
       isCensusStale = false
       leases.census = new Census(yield* link.members)
@@ -131,8 +145,10 @@ export const make = Effect.fnUntraced(function*(link: Link, datagrams: Datagrams
     const allowFounding = Effect.gen(function*() {
       yield* link.ready
       const leftMs = startedAt + foundingMs - monotonicMillis(clock)
-      if (leftMs > 0 && (yield* Grace.MayHaveRestarted)) yield* Grace.sleep(leftMs)
-      leases.mayFound = true
+      if (yield* Grace.MayHaveRestarted) {
+        if (leftMs > 0) yield* Grace.sleep(leftMs)
+        awaitsSeeds = true
+      } else leases.mayFound = true
       wake()
     })
     const changes = Stream.filter(link.changes, ({ _tag }) => _tag !== "ItemChanged")

@@ -55,6 +55,8 @@ export class Leases {
   readonly slots = new Set<Slot>()
   census = new Census([])
   mayFound = false
+  /** The seeds that keep `mayFound` false. */
+  awaitedSeeds: ReadonlyArray<string> = []
   /** Set once this member has begun to leave. It still votes until it retires. */
   isLeaving = false
   #isRetired = false
@@ -153,8 +155,8 @@ export class Leases {
     const candidacy = slot.candidacy ??= new Candidacy(this.#self, { ...times, candidate, after: slot.after })
 
     const term = candidacy.isLeading ? candidacy.ballot.fence : undefined
-    const { census, mayFound } = this
-    const observation = { ...times, census, mayFound, copies, known: this.knownOf(election) }
+    const { awaitedSeeds, census, mayFound } = this
+    const observation = { ...times, awaitedSeeds, census, mayFound, copies, known: this.knownOf(election) }
     const { known, renewing, to, wish } = candidacy.step(observation)
     this.#known.set(election, known)
     if (term !== undefined && (!candidacy.isLeading || candidacy.ballot.fence !== term)) return this.#end(slot)
@@ -185,6 +187,10 @@ export class Leases {
     return this.#known.size === 0
   }
 
+  get knowsVoters(): boolean {
+    return this.#known.values().some(({ current }) => current !== null)
+  }
+
   /** Ends a term that has expired since the last step. */
   refresh(slot: Slot): void {
     const ballot = slot.candidacy?.ballot
@@ -205,10 +211,7 @@ export class Leases {
   }
 
   votersOf({ election }: Slot): ReadonlyArray<Run> {
-    const seats = new Map(Electorate.seats(this.knownOf(election)).map((seat) => [seat[1], seat]))
-    seats.delete(this.#self.bootId)
-    // A voter that gossip does not list cannot be asked, so it never confirms a write.
-    return [...seats].map(([bootId, seat]) => ({ id: this.census.fateOf(seat).member?.id ?? this.#self.id, bootId }))
+    return this.census.votersOf(this.knownOf(election), this.#self)
   }
 
   termOf({ candidacy, election }: Slot): Term | undefined {
@@ -228,7 +231,8 @@ export class Leases {
 
       const wait = slot.candidacy?.wait
       const known = Electorate.signature(this.knownOf(slot.election))
-      const state = JSON.stringify([this.termOf(slot)?.fence, known, wait?.missing.map(({ id }) => id), wait?.lost])
+      const awaited = wait && [wait.missing.map(({ id }) => id), wait.lost, wait.seeds]
+      const state = JSON.stringify([this.termOf(slot)?.fence, known, awaited])
       if (state === slot.reported) continue
       slot.reported = state
       slot.onChange()

@@ -11,7 +11,7 @@ export interface Situation {
   readonly census: Census
   /** The elders that can vote. A member on 0.11.0 cannot. */
   readonly elders: ReadonlyArray<Member>
-  /** False while this member may be a seed that has restarted, and that its cluster has yet to find. */
+  /** False while this member may have restarted, and have yet to meet its earlier cluster. */
   readonly mayFound: boolean
   /** Whether the voters hold the only copies of some data. */
   readonly guardsData: boolean

@@ -38,7 +38,9 @@ const decode = (payload: Uint8Array): ReadonlyArray<Renewal> => {
   const renewals: Array<Renewal> = []
   for (let start = 0; start + renewalBytes <= payload.length; start += renewalBytes) {
     const at = view.getFloat64(start + 16)
-    if (Number.isFinite(at)) renewals.push({ election: view.getFloat64(start), candidate: view.getFloat64(start + 8), at })
+    if (Number.isFinite(at)) {
+      renewals.push({ election: view.getFloat64(start), candidate: view.getFloat64(start + 8), at })
+    }
   }
   return renewals
 }

@@ -21,8 +21,16 @@ export interface JoinState {
   timer: number
 }
 
+/** What has been found at one of a seed's addresses. Invariant: `peer` and `self` are final. */
+export interface Contact {
+  readonly address: Member.Address
+  readonly outcome: "peer" | "self" | "refused" | "silent"
+}
+
 export interface Seed {
   readonly address: Member.Address
+  /** One for each address that its host name last had. */
+  contacts: ReadonlyArray<Contact>
   /** The member that last responded at this address. May be the local member. */
   member: Member.MemberId | undefined
   /** Set only while the addresses of the seed's host name are being tried. */

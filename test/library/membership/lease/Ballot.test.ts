@@ -3,6 +3,26 @@ import { Member } from "../../../../src/index.ts"
 import * as Ballot from "../../../../src/library/membership/lease/Ballot.ts"
 
 describe("Ballot", () => {
+  it.each([3, 4, 5])(
+    "has %i voters take turns, so that each request has a majority and none is skipped twice",
+    (size) => {
+      const voters = Array.from({ length: size }, (_, index) => Member.id(`m${index}`))
+      const ballot = Ballot.make({ candidate: 7, voters, lease: 3000, now: 0, wall: 0 })
+      Object.assign(ballot, { state: "leads", since: 0 })
+      let skipped: ReadonlySet<Member.MemberId> = new Set()
+      for (let at = 0; at < 6000; at += 600) {
+        Ballot.advanceClock(ballot, { now: at, wall: at })
+        const spare = Ballot.spare(ballot, Member.id("m0"))
+        assert.isTrue(spare.isDisjointFrom(skipped))
+        assert.strictEqual(spare.size, at === 0 ? 0 : size - Ballot.majority(size))
+
+        const answer = { candidate: 7, at, granted: true, fence: 1, left: 0 }
+        for (const voter of voters) if (!spare.has(voter)) Ballot.recordVote(ballot, voter, answer)
+        skipped = spare
+      }
+    }
+  )
+
   it("asks again as soon as the lease that made a voter refuse has expired", () => {
     const voters = ["a", "b", "c"].map((name) => Member.id(name))
     const ballot = Ballot.make({ candidate: 7, voters, lease: 5000, now: 0, wall: 0 })
