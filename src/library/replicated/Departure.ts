@@ -109,7 +109,8 @@ export class Departure {
       while (true) {
         const isPartial = asked.length > 0
         const replies = yield* Inquiry.askAll(holder, isPartial ? asked : heirs())
-        const verdict = Survey.depart(forHandover ? Survey.preferUsers(replies) : replies, held, failed)
+        const ranked = forHandover ? Survey.preferUsers(replies) : replies
+        const verdict = Survey.depart(ranked, held, failed, holder.settings.isLeased)
         asked = []
         if (verdict._tag === "Copied") return verdict
         if (isPartial) continue
@@ -144,7 +145,7 @@ export class Departure {
         const reply = yield* Inquiry.ask(holder, member, { offers: held })
         const now = holder.now()
         if (reply._tag === "Answer" && !reply.isLeaving) {
-          if (Version.contains(reply.version ?? undefined, held)) return true
+          if (Survey.hasInherited(reply, held, holder.settings.isLeased)) return true
           if (reply.progress !== progress.count) progress = { at: now, count: reply.progress }
         } else if (reply._tag !== "Silent" || !holder.actor.peek(Outlook.heirs).some(({ id }) => id === member.id)) {
           return false

@@ -3,7 +3,18 @@ import * as PreviousRelease from "../../tools/PreviousRelease.ts"
 import * as Releases from "../network/Releases.ts"
 import * as History from "./History.ts"
 
-it.each([["crash", 3], ["handover", 2], ["deposed", 3], ["outdated", 3], ["", 4]] as const)(
+it.each(
+  [
+    ["crash", 3],
+    ["handover", 2],
+    ["deposed", 3],
+    ["outdated", 3],
+    ["reborn", 5],
+    ["divided", 5],
+    ["estranged", 3],
+    ["", 4]
+  ] as const
+)(
   "has one leader and repeats no ticket through the scene '%s' on %i members",
   async (scene, size) => expect(await History.run({ seed: 1, size, only: [scene] })).toBeUndefined()
 )

@@ -5,8 +5,10 @@
  * - `once`: no ticket is issued twice, unless the operator has accepted a loss.
  * - `resumes`: after one fault in a calm cluster, work goes on in time, and once every fault has ended, it all does.
  * - `steady`: a minority neither interrupts the majority's leader, nor displaces it afterward.
+ * - `stops`: a graceful stop never waits for a transfer that cannot happen.
  *
- * Members have no disk, so two that restart where they find only each other form a new cluster. No history does that. */
+ * Members have no disk, so if most seeds restart where they find only each other, they form a new cluster. No history does
+ * that. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as TestClock from "effect/testing/TestClock"
@@ -26,6 +28,8 @@ export interface Options {
 }
 
 const stepsPerHistory = 7
+/** A member that is cut off looks for a successor for 15 seconds. A recruit that never loads would cost it 25. */
+const maxStopMs = 25_000
 
 const play = Effect.fnUntraced(function*({ only, onTime, previous, seed, size: given, verbose }: Options) {
   const random = mulberry32(seed)
@@ -69,7 +73,9 @@ const play = Effect.fnUntraced(function*({ only, onTime, previous, seed, size: g
     yield* log(`${how} ${name}`)
     const began = yield* Clock.currentTimeMillis
     yield* Effect.orDie(member[how])
-    if (how === "stop") onTime?.("a member's stop", (yield* Clock.currentTimeMillis) / 1000 - began / 1000)
+    const now = yield* Clock.currentTimeMillis
+    if (how === "stop") onTime?.("a member's stop", (now - began) / 1000)
+    if (now - began > maxStopMs) ledger.violate(now, "stops", `${name} took ${now - began} ms to stop`)
     for (const set of [running, paused, fresh]) set.delete(name)
   })
   const mend = Effect.gen(function*() {
@@ -182,6 +188,26 @@ const play = Effect.fnUntraced(function*({ only, onTime, previous, seed, size: g
     stranded: Effect.fnUntraced(function*() {
       const name = pick(names.slice(1, 3)) ?? ""
       yield* Effect.all([split([name]), end("kill", name), start(name), wait(14_000)])
+    }),
+    /** A seed and the members that are no seeds, but a minority, restart where they find only each other. */
+    reborn: Effect.fnUntraced(function*() {
+      const side = [pick(names.slice(0, 3)) ?? "", ...names.slice(5), names[3] ?? ""].slice(0, Math.floor(size / 2))
+      yield* Effect.andThen(split(side), wait(14_000))
+      for (const name of side) yield* end("kill", name)
+      for (const name of side) yield* start(name)
+      yield* wait(14_000)
+    }),
+    /** The oldest members have most of a state's voters, and on five or six members, the others have most of a leader's. */
+    divided: () => Effect.andThen(split(names.slice(0, 2)), wait(20_000)),
+    /** A deposed master stops with writes that were never confirmed, and reaches everyone but its successor. */
+    estranged: Effect.fnUntraced(function*() {
+      const name = ledger.standing("master").leader ?? ""
+      yield* Effect.andThen(split([name]), wait(6000))
+      const [former, successor] = membersOf([name, ledger.standing("master").leader ?? ""])
+      if (former === undefined || successor === undefined || former === successor) return
+
+      yield* Effect.all([mend, cluster.cut(former, successor), cluster.cut(successor, former), wait(5000)])
+      yield* end("stop", name)
     }),
     /** The others go on without one member, and then all restart. */
     outdated: Effect.fnUntraced(function*() {
