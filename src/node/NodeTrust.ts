@@ -18,6 +18,7 @@ import type * as MemberSecurity from "../library/member/MemberSecurity.ts"
 import { Keyring } from "../library/membership/Keyring.ts"
 import { Membership } from "../library/membership/Membership.ts"
 import { formatAddress } from "../library/membership/Transport.ts"
+import type { Member } from "../library/swim/Member.ts"
 import { CatalogNode } from "../platform/catalog/CatalogNode.ts"
 import * as CatalogPeers from "../platform/catalog/CatalogPeers.ts"
 import * as RemovedKeys from "../platform/secrets/RemovedKeys.ts"
@@ -36,13 +37,13 @@ const problems = {
   waiting: {
     check: "members",
     message: "has not reached any of its former peers since it started, so missed schedules and old jobs are on hold",
-    remedy: "Start the other nodes or repair the network. If they are gone for good, run `shoal forget NAME` for each."
+    remedy:
+      "Start the other nodes or repair the network. Five minutes after the start, you can `shoal forget` those that are gone for good."
   },
   isolated: {
     check: "members",
     message: "has not reached any of its former peers since it started, and is using data that may be out of date",
-    remedy:
-      "Start the other nodes or repair the network. If they are gone for good, forget them and restart this node.",
+    remedy: "Start the other nodes or repair the network. If they are gone for good, run `shoal forget NAME` for each.",
     isWarning: true
   }
 }
@@ -99,6 +100,12 @@ const trackUnheard = Effect.fnUntraced(function*(nodes: ReadonlyArray<string>) {
   return unheard
 })
 
+/** Lets an operator forget these nodes. Doing so earlier could revive nodes that the cluster has already forgotten. */
+const listAsFailed = (nodes: ReadonlyArray<Member>): Effect.Effect<void, never, Membership> =>
+  Membership.use(({ merge }) => merge(nodes.map((node) => ({ ...node, status: "dead" })), { gossip: false })).pipe(
+    Effect.ignore({ log: "Warn" })
+  )
+
 const trackJoining = Effect.gen(function*() {
   let isJoining = true
   const { ready } = yield* Membership
@@ -112,7 +119,7 @@ const make = Effect.gen(function*() {
   const handshakes = yield* Handshakes
   const saved = yield* SavedMembers.load
   const hadPeers = !sync.isCompared() && saved?.hasPeers === true
-  const unheard = yield* trackUnheard(saved?.nodes ?? [])
+  const unheard = yield* trackUnheard(saved?.nodes.map(({ id }) => id) ?? [])
   const isJoining = yield* trackJoining
   const state: State = { phase: sync.isCompared() ? "current" : "starting", refused: new Map(), removed: new Map() }
   const standing = yield* SubscriptionRef.make<Trust.Standing>(state.phase)
@@ -134,7 +141,11 @@ const make = Effect.gen(function*() {
   const enter = (phase: State["phase"]) => Effect.andThen(Effect.sync(() => state.phase = phase), publish)
   const wait = Effect.gen(function*() {
     yield* Effect.delay(enter(hadPeers ? "waiting" : "current"), startingMs)
-    if (hadPeers) yield* Effect.delay(enter("isolated"), waitingMs - startingMs)
+    if (hadPeers) {
+      yield* Effect.sleep(waitingMs - startingMs)
+      yield* listAsFailed(saved.nodes.filter(({ id }) => unheard.has(id)))
+      yield* enter("isolated")
+    }
     return yield* Effect.never
   })
   yield* Background.fork(

@@ -23,8 +23,8 @@ export interface Loaded {
   readonly living: boolean
   /** Whether any saved member had not left. A member that was marked as failed may have been cut off instead. */
   readonly hasPeers: boolean
-  /** The names of the nodes among those members. */
-  readonly nodes: ReadonlyArray<string>
+  /** The nodes among those members. */
+  readonly nodes: ReadonlyArray<Member.Member>
 }
 
 export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effect.gen(function*() {
@@ -45,7 +45,7 @@ export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effec
     bytes,
     living: peers.some(({ status }) => Member.isActive(status)),
     hasPeers: peers.length > 0,
-    nodes: peers.filter(({ meta }) => NodeMeta.decode(meta) !== undefined).map(({ id }) => id)
+    nodes: peers.filter(({ meta }) => NodeMeta.decode(meta) !== undefined)
   }
 }).pipe(
   Effect.catch((error) =>

@@ -5,7 +5,7 @@ import { SimNet } from "../../../src/testing/SimNet.ts"
 import { World } from "../../../src/testing/World.ts"
 import { keyOf } from "../lifecycle/Client.ts"
 import { Defects } from "../lifecycle/Defects.ts"
-import { type Image, initialVersion, type Request, type Response } from "../lifecycle/Driver.ts"
+import { type Image, initialVersion, type Request, type Response, type Run } from "../lifecycle/Driver.ts"
 import { sourceOf } from "../lifecycle/SimDriver.ts"
 import { addressesOf, type Environment, SimMachine } from "../lifecycle/SimMachine.ts"
 
@@ -72,6 +72,11 @@ export class Fleet {
 
   get running(): ReadonlyArray<number> {
     return [...this.machines].filter(([, machine]) => machine.isRunning).map(([number]) => number)
+  }
+
+  /** The job attempts so far. */
+  get runs(): ReadonlyArray<Run> {
+    return this.#environment.runs
   }
 
   /** The number of job attempts so far. */
@@ -163,6 +168,14 @@ export class Fleet {
     const exit = fiber && this.world.join(fiber)
     if (exit === undefined) return { status: 0, body: "no response" }
     return Exit.isSuccess(exit) ? exit.value : { status: 500, body: String(exit.cause) }
+  }
+
+  /** Returns the job's ID. */
+  enqueue(machine: number, name: string, delay: `${number}s`): string {
+    const request = { method: "POST", path: `/async-function/${name}`, token: this.key.token, delay } as const
+    const { body, status } = this.#await(this.machines.get(machine)?.request(request))
+    if (status !== 202) throw this.#failure(`a job for n${machine} returned ${status} ${body}`)
+    return JSON.parse(body).callId
   }
 
   /** The number of functions that a machine's gateway knows. */

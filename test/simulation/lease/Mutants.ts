@@ -1,4 +1,4 @@
-/** Known bugs in leases, each of which the checker must detect. `npm run sim -- mutants lease` runs them. */
+/** Known bugs in leases, each of which the checker must detect. `npm run sim -- mutants lease jobs` runs them. */
 import type { Mutant } from "../mutants/Mutant.ts"
 
 /** `file` is relative to `src/library`. */
@@ -11,6 +11,15 @@ const mutant = (name: string, only: string, size: number, violates: string, ...e
   size,
   violates,
   edits: edits.map(([file, original, replacement]) => ({ file: `src/library/${file}.ts`, original, replacement }))
+})
+
+/** `file` is relative to `src/platform/jobs`. */
+const jobMutant = (name: string, only: string, violates: string, [file, original, replacement]: Edit): Mutant => ({
+  name: `jobs-${name}`,
+  simulation: "jobs",
+  only,
+  violates,
+  edits: [{ file: `src/platform/jobs/${file}.ts`, original, replacement }]
 })
 
 export const all: ReadonlyArray<Mutant> = [
@@ -61,5 +70,26 @@ export const all: ReadonlyArray<Mutant> = [
     "membership/lease/Quorum",
     "!situation.guardsData || situation.isLossAccepted",
     "true"
+  ]),
+  mutant("waits-to-pass-on-unconfirmed", "estranged", 3, "stops", [
+    "replicated/Survey",
+    "return isLeased &&",
+    "return false &&"
+  ]),
+  mutant("founds-without-seeds", "reborn", 5, "alone", ["swim/SeedMajority", "return isEnough ?", "return true ?"]),
+  jobMutant("schedule-without-lease", "partition", "schedule", [
+    "schedule/ScheduleRunner",
+    "const mayAct = hasLease ||",
+    "const mayAct = true ||"
+  ]),
+  jobMutant("claim-without-lease", "partition", "once", ["store/Claims", "!(yield* hasMandate)", "false"]),
+  jobMutant("takeover-without-lease", "partition", "once", ["store/Sweeper", "(yield* hasMandate)", "true"]),
+  jobMutant("any-master-will-do", "partition", "cancelled", ["LeaseSide", `answer === "held"`, "true"]),
+  jobMutant("restart-goes-on-alone", "restart", "schedule", ["TrustGate", " && !hasAbsent", ""]),
+  jobMutant("restart-forgets-holders", "restart", "once", ["store/EmbeddedStore", " || unheard.size > 0", ""]),
+  jobMutant("cancel-always-confirmed", "cancel", "honest", [
+    "store/Lookup",
+    "!record.holders.every((holder) => roster.isReached(holder))",
+    "false"
   ])
 ]

@@ -14,7 +14,17 @@ export interface Mutant {
   readonly name: string
   readonly edits: ReadonlyArray<Edit>
   /** `real` is the lifecycle test on real processes. */
-  readonly simulation: "contract" | "maps" | "election" | "lease" | "network" | "kv" | "workflow" | "lifecycle" | "real"
+  readonly simulation:
+    | "contract"
+    | "maps"
+    | "election"
+    | "lease"
+    | "jobs"
+    | "network"
+    | "kv"
+    | "workflow"
+    | "lifecycle"
+    | "real"
   /** The step or the type of scenario that exposes the bug. */
   readonly only: string
   /** For `maps`, `lease` and `kv`, the number of members, if the bug needs a certain one. */

@@ -44,6 +44,7 @@ const simulate = async ({ features, only, seed, simulation, size }: Run): Promis
     return run().then(() => [], (error: unknown) => [`[continues] ${String(error)}`])
   }
   if (simulation === "network") return (await import("../network/Conditions.ts")).run(only as never, { seed })
+  if (simulation === "jobs") return (await import("../lease/Outages.ts")).run({ seed, only })
   const options = { seed, size, only: [only] as Array<never> }
   if (simulation === "lease") return [await (await import("../lease/History.ts")).run(options) ?? []].flat()
   if (simulation === "kv") return (await import("../kv/Histories.ts")).run({ ...options, ...features })

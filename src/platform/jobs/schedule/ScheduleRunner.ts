@@ -229,7 +229,8 @@ const watchLease = Effect.gen(function*() {
   const { changes, term, wait } = yield* MasterLease.get(internals.actor)
   yield* Effect.addFinalizer(() => Problems.resolve(leaseKey))
   return Stream.mapEffect(changes, () => {
-    const missing = wait()?.missing.map(({ id }) => id).join(", ")
+    const awaited = wait()
+    const missing = awaited && [...awaited.missing.map(({ id }) => id), ...awaited.seeds].join(", ")
     const report = missing === undefined ? Problems.resolve(leaseKey) : Problems.report(leaseKey, {
       check: "schedules",
       message: `schedules are waiting for ${
@@ -244,10 +245,12 @@ const watchLease = Effect.gen(function*() {
 /** Runs the schedules whenever this node is the master, can trust its catalog, and holds the lease. */
 export const run: Effect.Effect<void, never, Services> = Effect.gen(function*() {
   const { views } = yield* ClusterManager
-  const { changes } = yield* Trust.Trust
+  const { changes, unheard } = yield* Trust.Trust
   yield* Stream.zipLatestAll(views, changes, yield* watchLease).pipe(
     Stream.map(([view, standing, hasLease]) => {
-      const mayAct = hasLease || TrustGate.isAlone(standing, CatalogPeers.absent(view).length > 0)
+      const isUnlisted = (name: string): boolean => !view.members.some(({ id }) => id === name)
+      const hasAbsent = CatalogPeers.absent(view).length > 0 || unheard.values().some(isUnlisted)
+      const mayAct = hasLease || TrustGate.isAlone(standing, hasAbsent)
       return view.role === "master" && TrustGate.runsSchedules(standing) && mayAct ? view.reign : undefined
     }),
     Stream.changesWith((a, b) => a === undefined || b === undefined ? a === b : Reign.equals(a, b)),

@@ -136,8 +136,11 @@ const expire = (disk: JobDisk.JobDisk): Service["cleanup"] =>
   }, Effect.mapError(StoreRules.toQueueError))
 
 export const make = Effect.fnUntraced(function*(
-  { disk: rawDisk, peers }: Options
+  { disk: rawDisk, peers: listed }: Options
 ): Effect.fn.Return<EmbeddedStore, never, Scope.Scope | Trust> {
+  // After a restart, gossip does not list the nodes behind a partition at all.
+  const { unheard } = yield* Trust
+  const peers = { ...listed, hasAbsent: Effect.map(listed.hasAbsent, (hasFailed) => hasFailed || unheard.size > 0) }
   const roster = new Roster(peers.self)
   const damaged = Latch.makeUnsafe()
   const started = Latch.makeUnsafe()
