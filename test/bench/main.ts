@@ -37,6 +37,7 @@ const basics: Dispatcher.Entries = {
   save: rows("Save", "Time from saving a file to its new response in shoal dev"),
   simulator: rows("Simulator", "The simulator's speed and memory"),
   start: rows("Start", "Time for npm start to become ready"),
+  succession: rows("Succession", "The pause in a library's work when its master stops or crashes"),
   "virtual-time": rows("VirtualTime", "The speed of tests with TestFunctions"),
   traffic: rows("Traffic", "The bytes of a state exchange and the datagrams of an election")
 }
