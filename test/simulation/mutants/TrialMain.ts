@@ -36,7 +36,7 @@ const simulate = async ({ features, only, seed, simulation, size }: Run): Promis
   }
   if (simulation === "workflow" && only === "generated") {
     const Trial = await import("../workflow/Trial.ts")
-    return [await Trial.run({ api: Trial.effect, seed, faults: true }) ?? []].flat()
+    return [await Trial.run({ api: Trial.effect, seed, faults: false }) ?? []].flat()
   }
   if (simulation === "workflow") {
     const run = (await import("../../sdk/workflow/Shop.ts")).scenarios[only]

@@ -37,7 +37,7 @@ export class Host {
     }
     const clear = (timer?: { isLive: boolean }) => Object.assign(timer ?? {}, { isLive: false })
     this.#replace(globalThis, "setTimeout", (task: () => void, ms: number) => schedule(task, Math.max(1, ms)))
-    this.#replace(globalThis, "setImmediate", schedule)
+    this.#replace(globalThis, "setImmediate", (task: () => void) => schedule(task))
     for (const name of ["clearTimeout", "clearImmediate"]) this.#replace(globalThis, name, clear)
     for (const name of ["debug", "log", "warn", "error"]) this.#replace(console, name, () => {})
     this.#replace(Date, "now", this.now)
@@ -87,10 +87,10 @@ export class Host {
     if (fails) throw new KvError("unavailable", "a fault")
   }
 
-  #deliver(body: string, id: string, delayMs: number): void {
+  #deliver(body: string, id: string, delayMs: number, backoffMs = 1000): void {
     this.#world.after(delayMs, () => {
       const job = { body, id, deadline: this.now() + timeoutMs, signal: this.#instance.signal }
-      this.handle(job).catch(() => this.#deliver(body, id, 1000))
+      this.handle(job).catch(() => this.#deliver(body, id, backoffMs, 2 * backoffMs))
     })
   }
 
@@ -137,6 +137,7 @@ export class Host {
         ? this.#values.get(key) ?? null
         : new Map(key.map((each) => [each, this.#values.get(each) ?? null])),
     list: async ({ prefix }: { readonly prefix: string }) => ({
+      list_complete: true,
       keys: [...this.#values.keys()].filter((name) => name.startsWith(prefix)).sort()
         .map((name) => ({ name, value: this.#values.get(name) }))
     }),

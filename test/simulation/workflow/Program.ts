@@ -107,9 +107,13 @@ export interface Steps<R> {
   readonly undo: (step: Step<R>, undo: Effect.Effect<void, never, R>) => Step<R>
 }
 
-/** The result describes the path that the program has taken. */
-export const toEffect = <R>(node: Node, steps: Steps<R>, path: string): Step<R> => {
-  const of = (inner: Node, turn: string): Step<R> => toEffect(inner, steps, path + turn)
+/** The result describes the path that the program has taken, and the order in which its branches have gone on. */
+export const toEffect = <R>(node: Node, steps: Steps<R>, path: string): Step<R> =>
+  Effect.suspend(() => interpret(node, { ...steps, turns: 0 }, path))
+
+const interpret = <R>(node: Node, steps: Steps<R> & { turns: number }, path: string): Step<R> => {
+  const of = (inner: Node, turn: string): Step<R> =>
+    Effect.map(interpret(inner, steps, path + turn), (value) => `${value}@${steps.turns++}`)
   const join = (parts: ReadonlyArray<string>) => `(${parts.join(" ")})`
   switch (node.type) {
     case "act":

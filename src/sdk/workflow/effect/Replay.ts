@@ -98,6 +98,8 @@ export const run = async (handler: Handler, ledger: Ledger, context: Context.Con
     const payload = yield* self.decode("its payload", Schema.decodeEffect(Outcomes.codecsOf(workflow).payload)(json))
     const body = yield* Effect.forkChild(handler.body(Object(payload), address.id), { startImmediately: true })
     onUnwind = () => body.interruptUnsafe()
+    // A slow schema may have outlasted a cancellation.
+    if (journal.isEnding) onUnwind()
     const exit = yield* Effect.onInterrupt(Fiber.await(body), () => Fiber.interrupt(body))
     decided = yield* report(self, exit)
     if (decided !== undefined) return yield* exit
