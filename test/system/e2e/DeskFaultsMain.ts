@@ -67,6 +67,8 @@ const kills: Array<number> = []
 const partitions: Array<number> = []
 try {
   for (const name of names) start(name)
+  // The voters are chosen only once there is a master, which can take a while on a busy machine.
+  await nextTicket()
   for (const name of names) await awaitReturn(name, /member joined/, 0)
 
   for (let round = 0; round < rounds; round++) {
