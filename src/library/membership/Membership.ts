@@ -268,7 +268,8 @@ const make = Effect.fnUntraced(function*(
   const link = linkOf(shell, self)
   const leases = yield* Lease.make({
     ...link,
-    awaitedSeeds: () => SeedMajority.awaited(swim).map(Transport.formatAddress),
+    // A saved member list replaces the seeds, which may be long gone.
+    awaitedSeeds: () => config.restore === undefined ? SeedMajority.awaited(swim).map(Transport.formatAddress) : [],
     sendOnce: (to, kind, payload) => shell.offer({ _tag: "SendOnce", to, kind, payload }),
     listen: (kind, listener) => void shell.messages.listeners.set(kind, listener)
   })

@@ -1,5 +1,5 @@
-/** Decides whether enough seeds have responded to rule out an earlier cluster behind a partition. Members have no disk,
- * so their seeds are all that they know of it. While half of its seeds are running, no others find a majority. PURE. */
+/** Decides whether enough seeds have responded to rule out an earlier cluster behind a partition. Without a disk,
+ * its seeds are all that a member knows of it. While half of its seeds are running, no others find a majority. PURE. */
 import type * as Core from "./Core.ts"
 import * as Majority from "./Majority.ts"
 import * as Member from "./Member.ts"
@@ -26,7 +26,9 @@ const standingOf = (core: Core.Core, seed: Seed, listed: ReadonlyArray<Member.Ad
   return Majority.holds({ present, missing, winsTie: true }) ? "present" : "silent"
 }
 
-const awaitedAmong = (core: Core.Core, seeds: ReadonlyArray<Seed>): ReadonlyArray<Member.Address> => {
+/** The silent seeds, unless they are outnumbered. */
+export const awaited = (core: Core.Core): ReadonlyArray<Member.Address> => {
+  const { seeds } = core.joining
   const listed: Array<Member.Address> = []
   Members.forEach(core.table, (row) => listed.push(Members.identity(core.table, row).address))
   const { present = [], silent = [] } = Object.groupBy(seeds, (seed) => standingOf(core, seed, listed))
@@ -36,13 +38,4 @@ const awaitedAmong = (core: Core.Core, seeds: ReadonlyArray<Seed>): ReadonlyArra
   const own = core.joining.isSeed && !isNamed ? 1 : 0
   const isEnough = Majority.holds({ present: present.length + own, missing: silent.length, winsTie: false })
   return isEnough ? [] : silent.map(({ address }) => address)
-}
-
-/** The silent seeds, unless they are outnumbered. Restored members can stand in for seeds that are gone. */
-export const awaited = (core: Core.Core): ReadonlyArray<Member.Address> => {
-  const { seeds } = core.joining
-  const configured = seeds.filter(({ until }) => until === Infinity)
-  const unexpired = seeds.filter(({ until }) => core.now < until)
-  const isRestored = configured.length < seeds.length
-  return isRestored && awaitedAmong(core, unexpired).length === 0 ? [] : awaitedAmong(core, configured)
 }

@@ -27,6 +27,9 @@ export interface Loaded {
   readonly nodes: ReadonlyArray<Member.Member>
 }
 
+/** A list without members. */
+export const none: Uint8Array = Saved.encode({ savedAt: 0, states: [] })
+
 export const load: Effect.Effect<Loaded | undefined, never, Store.Store> = Effect.gen(function*() {
   const store = yield* Store.Store
   const file = yield* store.read(path)

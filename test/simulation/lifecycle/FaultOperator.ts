@@ -288,7 +288,6 @@ export class FaultOperator {
         await this.#workload.checkHonesty([first], /former peers/)
         const earlier = new Set(this.#workload.runs.map(({ id }) => id))
         await this.#driver.sleep(5 * 60_000)
-        await this.#workload.checkHonesty([first], /waiting for n\d/)
         if (this.#workload.runs.some(({ id, name }) => name === "beat" && !earlier.has(id))) {
           throw new Violation("safety", `n${first} ran the schedule, although its former peers may be running it`)
         }

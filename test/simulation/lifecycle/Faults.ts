@@ -14,7 +14,7 @@ const variants = {
   "bad-disk": ["nearly-full", "full", "read-only"],
   "damage": ["catalog", "jobs", "rolled-back"],
   "one-way-link": ["one-way"],
-  /** Every node stops in turn. `alone` starts only the stalest node, until it has resumed by itself. */
+  /** Every node stops in turn. `alone` starts only the stalest node, for longer than it waits for its former peers. */
   "restart-order": ["stalest-first", "freshest-first", "alone"],
   /** A job takes its node down on every attempt. */
   "poison-job": ["crash"],

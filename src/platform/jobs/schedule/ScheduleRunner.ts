@@ -229,8 +229,7 @@ const watchLease = Effect.gen(function*() {
   const { changes, term, wait } = yield* MasterLease.get(internals.actor)
   yield* Effect.addFinalizer(() => Problems.resolve(leaseKey))
   return Stream.mapEffect(changes, () => {
-    const awaited = wait()
-    const missing = awaited && [...awaited.missing.map(({ id }) => id), ...awaited.seeds].join(", ")
+    const missing = wait()?.missing.map(({ id }) => id).join(", ")
     const report = missing === undefined ? Problems.resolve(leaseKey) : Problems.report(leaseKey, {
       check: "schedules",
       message: `schedules are waiting for ${
