@@ -164,8 +164,8 @@ export const resume = Effect.fn("Workflows.resume")(function*(flags: Flags) {
   yield* Inspect.show(flags, "POST /system/executions/:id/resume", options, ({ id }) => `resumed ${id}`)
 })
 
-export const retry = Effect.fn("Workflows.retry")(function*(flags: Flags & { readonly fromStart: boolean }) {
-  const options = { ...yield* select(flags), payload: { fromStart: flags.fromStart }, reads: WorkflowSchemas.Execution }
+export const retry = Effect.fn("Workflows.retry")(function*(flags: Flags) {
+  const options = { ...yield* select(flags), reads: WorkflowSchemas.Execution }
   yield* Inspect.show(flags, "POST /system/executions/:id/retry", options, ({ id }) => `retrying ${id}`)
 })
 

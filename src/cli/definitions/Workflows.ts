@@ -45,11 +45,9 @@ const resume = Command.make("resume", selection, (flags) => runClient(flags, loa
   Command.withDescription("Resume an execution that a failure has suspended")
 )
 
-const retry = Command.make(
-  "retry",
-  { fromStart: toggle("from-start", "Run all of its steps again"), ...selection },
-  (flags) => runClient(flags, load, (_) => _.retry(flags))
-).pipe(Command.withDescription("Continue a failed execution from its failed step"))
+const retry = Command.make("retry", selection, (flags) => runClient(flags, load, (_) => _.retry(flags))).pipe(
+  Command.withDescription("Continue a failed execution from its failed step")
+)
 
 const wake = Command.make("wake", { name, ...client }, (flags) => runClient(flags, load, (_) => _.wake(flags))).pipe(
   Command.withDescription("Replace the executions' jobs, if those were lost, and retry stuck ones now")

@@ -193,7 +193,7 @@ export const resume = Effect.fnUntraced(function*(request: OneRequest) {
   return toExecution(owner.function, detail)
 })
 
-export const retry = Effect.fnUntraced(function*(request: RouteRequest<"workflows.retry">) {
+export const retry = Effect.fnUntraced(function*(request: OneRequest) {
   const { detail, owner: { executions, function: name } } = yield* findOne(request)
   const address = { workflow: detail.workflow, id: detail.id }
   const known = yield* Owners.attempt(() => executions.read(address))
@@ -203,13 +203,10 @@ export const retry = Effect.fnUntraced(function*(request: RouteRequest<"workflow
     AdminError.of("execution-state", `cannot retry the execution ${detail.id}, because ${reason}`)
   if (!isRetained(known)) return yield* refuse("the release that ran it did not keep its steps")
 
-  const isFromStart = request.payload.fromStart === true
   const { obstacle } = yield* Owners.attempt(() => Rewind.planFor(executions, known))
-  if (obstacle !== undefined && !isFromStart) {
-    return yield* refuse(`${obstacle}. To run all of its steps again, pass --from-start`)
-  }
+  if (obstacle !== undefined) return yield* refuse(`${obstacle}. Start a new execution, with another key`)
 
-  const event = { _tag: "Retry", incarnation: known.incarnation, runs: known.runs, isFromStart } as const
+  const event = { _tag: "Retry", incarnation: known.incarnation, runs: known.runs } as const
   yield* Owners.attempt(() => executions.send({ ...address, event }))
   return toExecution(name, detail)
 })

@@ -69,11 +69,6 @@ export const Cancel = Schema.Struct({
   force: Schema.optionalKey(Schema.Boolean)
 })
 
-export const Retry = Schema.Struct({
-  /** Runs all of its steps again, instead of continuing from the one that has failed. */
-  fromStart: Schema.optionalKey(Schema.Boolean)
-})
-
 /** To continue, pass `next` as the parameter `after`. */
 export const Woken = Schema.Struct({ count: Schema.Int, next: Schema.NullOr(Schema.String) })
 

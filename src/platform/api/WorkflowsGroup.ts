@@ -3,7 +3,7 @@ import * as HttpApiEndpoint from "effect/http-api/HttpApiEndpoint"
 import * as HttpApiGroup from "effect/http-api/HttpApiGroup"
 import * as Schema from "effect/Schema"
 import { error, paged, query, summary } from "./EndpointParts.ts"
-import { Cancel, Count, Detail, Execution, Retry, State, Woken } from "./WorkflowSchemas.ts"
+import { Cancel, Count, Detail, Execution, State, Woken } from "./WorkflowSchemas.ts"
 
 const text = Schema.optionalKey(Schema.String)
 /** Each environment of a project may have an execution with the same ID. */
@@ -35,9 +35,6 @@ export class WorkflowsGroup extends HttpApiGroup.make("workflows").add(
     })),
   HttpApiEndpoint.post("resume", "/system/executions/:id/resume", { ...one, success: Execution })
     .annotateMerge(summary("Resume a suspended execution", { access: ["deploy", "inHandler"] })),
-  HttpApiEndpoint.post("retry", "/system/executions/:id/retry", { ...one, payload: Retry, success: Execution })
-    .annotateMerge(summary("Continue a failed execution from its failed step", {
-      access: ["deploy", "inHandler"],
-      optionalBody: true
-    }))
+  HttpApiEndpoint.post("retry", "/system/executions/:id/retry", { ...one, success: Execution })
+    .annotateMerge(summary("Continue a failed execution from its failed step", { access: ["deploy", "inHandler"] }))
 ) {}

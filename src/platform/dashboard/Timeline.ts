@@ -85,9 +85,9 @@ const post = async (
 ): Promise<void> => {
   const one = { params: { id }, query: { function: name } }
   askToCancel(undefined)
-  const sent = verb === "resume"
-    ? Client.fetchJson("POST /system/executions/:id/resume", one)
-    : Client.fetchJson(`POST /system/executions/:id/${verb}`, { ...one, payload: {} })
+  const sent = verb === "cancel"
+    ? Client.fetchJson("POST /system/executions/:id/cancel", { ...one, payload: {} })
+    : Client.fetchJson(`POST /system/executions/:id/${verb}`, one)
   await sent.catch((error: unknown) => Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] }))
   await refresh()
 }

@@ -106,7 +106,7 @@ export type Event =
   | { readonly _tag: "Interrupt"; readonly mode: "safe" | "unsafe"; readonly incarnation: string }
   | { readonly _tag: "Resume" }
   /** Reopens the execution if it is still the failed one that had this many runs. */
-  | { readonly _tag: "Retry"; readonly incarnation: string; readonly runs: number; readonly isFromStart: boolean }
+  | { readonly _tag: "Retry"; readonly incarnation: string; readonly runs: number }
   | { readonly _tag: "Alarm"; readonly at: number }
   /** Continues a run that has used up its time. */
   | { readonly _tag: "Continue" }

@@ -134,11 +134,6 @@ export class Executions extends Records {
     }
   }
 
-  /** Returns a new execution in place of a failed one. */
-  restart(payload: string, tx: Transaction): Execution.Execution {
-    return this.#start(undefined, payload, tx)
-  }
-
   #create(): Execution.Execution {
     return Execution.create(crypto.randomUUID().replaceAll("-", ""), this.now())
   }

@@ -10,7 +10,7 @@ interface Entry extends History.Entry {
 }
 
 export interface Converted {
-  /** By `History.idOf`. A repeated name gets the first result, as it did when the execution began. */
+  /** By `History.idOf`. */
   readonly entries: History.Entries
   /** The outcomes that a replay should reach, in order. */
   readonly ordered: ReadonlyArray<History.Entry>
@@ -19,7 +19,12 @@ export interface Converted {
 }
 
 /** Returns the end of the wait for a signal or a timer, if a run has seen it. */
-const toWaits = ({ at, callId, kind, name, until = Infinity }: Entry, settled: number): ReadonlyArray<Entry> => {
+const toWaits = (entry: Entry, settled: number, stored: History.Entries): ReadonlyArray<Entry> => {
+  const { at, callId, kind, name, until = Infinity } = entry
+  // An activity that was interrupted, and has no later result, may have timed out.
+  if (kind === "timeout" && !stored.has(History.idOf({ ...entry, kind: "activity" }))) {
+    return [{ kind: "wait", name: History.nameOfTimeout(name), at, until: at, position: entry.position }]
+  }
   if (kind === "timer") return until <= settled ? [{ kind: "wait", name, at: until, until }] : []
   const isSeen = kind === "signal" && (callId !== undefined || at <= settled)
   return isSeen ? [{ kind: "wait", name, at, until: at, signal: name }] : []
@@ -29,7 +34,7 @@ const timeOf = ({ at, kind, until = at }: Entry): number => kind === "failure" ?
 
 export const convert = ({ settled }: Execution, stored: ReadonlyMap<string, Entry>): Converted => {
   const old = settled === undefined ? [] : [...stored.values()].filter(({ count }) => count === undefined)
-  const outcomes = [...old.filter(History.isOutcome), ...old.flatMap((entry) => toWaits(entry, settled ?? 0))]
+  const outcomes = [...old.filter(History.isOutcome), ...old.flatMap((entry) => toWaits(entry, settled ?? 0, stored))]
     .sort((a, b) => timeOf(a) - timeOf(b) || History.byPosition(a, b))
     .map((entry, index, { length }): Entry => ({ outcome: {}, ...entry, position: index - length }))
   const ordered = outcomes.filter(({ isInner }) => isInner !== true)

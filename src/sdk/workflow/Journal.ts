@@ -31,6 +31,8 @@ export type Work = "computing" | "external" | "background"
 
 export interface Body {
   readonly work: () => Work | undefined
+  /** Whether a step that waits for one of its own requests is also doing real work. */
+  readonly hasActiveStep: () => boolean
   /** The number of compensations that it has registered. */
   readonly undoCount: () => number
   /** Stops the body, and runs its compensations. The failure has been stored. */
@@ -59,6 +61,7 @@ export const inMemoryMs = 1000
 const maxRecoveries = 3
 /** Past the limit of its history, a body that has caught the error may still use this much to clean up. */
 const reserveBytes = 4 * 1024 * 1024
+const maxPollMs = 3_600_000
 /** A long replay lets other calls run after this many passes. */
 const passesPerTurn = 256
 const again = -Infinity
@@ -244,7 +247,7 @@ export class Journal {
   /** Every stored outcome that has been requested has been handed over. */
   #proceed(open: ReadonlyArray<Request>, work: Work | undefined): Next | Promise<Next> {
     const now = this.now()
-    const hasRunning = open.some(isRunning)
+    const hasRunning = open.some(isRunning) || this.#body.hasActiveStep()
     const allowed = open.filter(this.#makeGate(open, work))
     const unbegun = allowed.filter(({ begin, time }) => begin !== undefined && time === undefined)
     const wait = this.#findFirstWait(allowed, hasRunning || unbegun.length > 0)
@@ -335,16 +338,18 @@ export class Journal {
       )
     }
 
-    if (work === "external" || open.length === 0) return wakeAt
+    if (work === "external") return wakeAt
     if (work !== undefined && now < this.#yieldAt) return Math.min(wakeAt, this.#yieldAt)
     if (wakeAt <= Math.min(now + inMemoryMs, this.#yieldAt)) return wakeAt
 
     const awaits = open.filter(({ begin }) => begin === undefined).slice(0, 10).map(({ name }) =>
       History.abridge(name.name)
     )
+    // No event tells when a lock outside the execution is free, so it looks again, less and less often.
+    const next = Math.min(wakeAt, work === undefined ? Infinity : now + Math.min(now - this.time, maxPollMs))
     const hasListener = open.some(({ findSignal }) => findSignal !== undefined)
     const { signals } = hasListener ? this.ledger : this.ledger.current
-    return this.#pause({ _tag: "Waiting", signals, awaits, wakeAt: wakeAt === Infinity ? undefined : wakeAt })
+    return this.#pause({ _tag: "Waiting", signals, awaits, wakeAt: next === Infinity ? undefined : next })
   }
 
   #pause(pause: Execution.Pause): Next | Promise<Next> {
@@ -395,7 +400,7 @@ export class Journal {
   #checkTime(): void {
     if (this.ledger.options.executions.now() < this.ledger.options.stopAt) return
 
-    const step = this.#requests.open.values().find(isRunning)
+    const step = this.#requests.open.values().find(({ begin, time }) => begin !== undefined && time !== undefined)
     const during = step === undefined ? "outside a step" : `in the activity ${History.abridge(step.name.name)}`
     throw new Abandoned(`its call timed out ${during}: raise --timeout, or split the work`)
   }

@@ -78,11 +78,12 @@ export class Ledger {
     return this.#unsaved.values().some(History.isOutcome)
   }
 
-  /** Finds a stored entry. */
-  find(name: History.Name): History.Entry | undefined {
-    const { attempt, kind } = name
+  /** Finds a stored entry. In format 1, a repeated name had the first one's, so `sharesFirst` selects that rule. */
+  find(name: History.Name, sharesFirst = false): History.Entry | undefined {
+    const { attempt, count = 1, kind } = name
     const { entries } = this.older
-    const older = entries.size === 0 ? undefined : entries.get(History.idOf({ kind, name: name.name, attempt }))
+    const mayBeOlder = entries.size > 0 && (count === 1 || sharesFirst)
+    const older = mayBeOlder ? entries.get(History.idOf({ kind, name: name.name, attempt })) : undefined
     return older ?? this.loaded.entries.get(History.idOf(name))
   }
 

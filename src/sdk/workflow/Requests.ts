@@ -83,7 +83,9 @@ export class Requests {
       time,
       inner: 0
     }
-    const answer = this.#ledger.find(demand.name)
+    // The entries of format 1 have negative positions. Its rules end once the body has gone beyond them.
+    const isOlder = (this.last?.position ?? 0) <= 0 || (this.#due()?.position ?? 0) < 0
+    const answer = this.#ledger.find(demand.name, isOlder)
     if (answer !== undefined) this.#answers.set(request, answer)
     this.open.set(id, request)
     this.#requested.add(id)

@@ -50,6 +50,14 @@ const attemptsOf = (failed: Entry, entries: History.Entries, ordered: ReadonlyAr
   return [...waits, ...inner, ...own]
 }
 
+/** Returns the entries of a deadline that has interrupted a step, if that is the last thing that the body has seen. */
+const findTimeout = (entries: History.Entries, ordered: ReadonlyArray<Entry>): ReadonlyArray<Entry> | undefined => {
+  const last = ordered.findLast((entry) => History.isOutcome(entry) && entry.kind !== "failure")
+  if (last?.kind !== "wait" || last.signal !== undefined) return undefined
+  const hasInterrupted = ordered.some((entry) => entry.kind === "timeout" && isAfter(entry, last))
+  return hasInterrupted ? [entries.get(History.idOf({ ...last, kind: "timer" })) ?? last, last] : undefined
+}
+
 /** `result` is the error that the execution has failed or been suspended with. */
 const plan = (entries: History.Entries, result: Execution.Outcome | undefined): Plan => {
   const ordered = [...entries.values()].filter(({ count }) => count !== undefined).sort(History.byPosition)
@@ -67,7 +75,7 @@ const plan = (entries: History.Entries, result: Execution.Outcome | undefined): 
     errorsOf(outcomeOf(step)).some((error) => step === steps.at(-1) || errors.includes(error))
   )
   const failure = entries.get(History.idOf(History.failure))
-  const stale = failed === undefined ? [] : attemptsOf(failed, entries, ordered)
+  const stale = findTimeout(entries, ordered) ?? (failed === undefined ? [] : attemptsOf(failed, entries, ordered))
   if (failure === undefined || (failed !== undefined && isAfter(failed, failure))) return { stale, obstacle: undefined }
 
   const later = steps.find((step) => isAfter(step, failed ?? failure) && step.at >= ((failed ?? failure).until ?? 0))
@@ -116,13 +124,6 @@ export const apply = async (executions: Executions, message: Execution.Message):
   if (event._tag !== "Retry" || known?.state !== "failed") return
   if (known.incarnation !== event.incarnation || known.runs !== event.runs) return
 
-  if (event.isFromStart) {
-    const payload = executions.findPayload(known, await executions.load(known.incarnation)) ?? "null"
-    return void await executions.update(
-      message,
-      (old, tx) => isSame(old, known) ? executions.restart(payload, tx) : old
-    )
-  }
   const { stale } = await planFor(executions, known)
   await executions.rewrite(message, known, undefined)
   await remove(executions, { message, known, stale }, (old) => Execution.reopen(old, executions.now()))

@@ -25,7 +25,7 @@ describe.runIf(isSupported)("Effect", () => {
   )("tells a supervisor about %s", (_, effect, work) => {
     const fibers = new Internals.Fibers(() => {})
     const root = Effect.runForkWith(Context.make(Internals.Supervisor, fibers))(effect as Effect.Effect<unknown>)
-    expect(fibers.work(root)).toBe(work)
+    expect(fibers.work()).toBe(work)
     root.interruptUnsafe()
   })
 

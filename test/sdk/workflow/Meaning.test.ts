@@ -1,6 +1,6 @@
 /** A workflow does what its code says, however often it is replayed. `simulation/workflow` generates more programs. */
 import { describe, expect, it } from "@effect/vitest"
-import { Clock, Effect, Layer, Schema, Semaphore } from "effect"
+import { Clock, Duration, Effect, Layer, Queue, Random, Schema, Semaphore } from "effect"
 import { Activity, DurableDeferred, Workflow } from "effect/workflow"
 import { Order, order, sleep } from "./Shop.ts"
 import { Approval, approve, day, declare, isSupported, play, Recorder, start } from "./World.ts"
@@ -120,6 +120,44 @@ const cases: Record<
     [],
     "a b"
   ],
+  "a value that passes through a queue arrives in every replay": [
+    (r) =>
+      Effect.gen(function*() {
+        const queue = yield* Queue.unbounded<string>()
+        let next = "dun"
+        yield* Effect.forkChild(Effect.andThen(r.act("pay"), Queue.offer(queue, "ship")))
+        yield* Effect.forkChild(Effect.map(Queue.take(queue), (value) => next = value))
+        yield* slow(r, "pack", 500)
+        yield* then(r.act(next), sleep(hour))
+      }),
+    [],
+    "pack pay pack-done ship"
+  ],
+  "a duration and a random number are the same in a replay": [
+    (r) =>
+      Effect.gen(function*() {
+        const [took] = yield* Effect.timed(slow(r, "probe", 2000))
+        const named = Activity.make({ name: `${yield* Random.next}`, execute: r.note("once") })
+        yield* then(r.act(Duration.toMillis(took) > 1000 ? "slow" : "fast"), named, sleep(hour))
+      }),
+    [],
+    "probe probe-done slow once"
+  ],
+  "a timeout inside an activity ends its durable wait": [
+    (r) => then(Activity.make({ name: "ask", execute: Effect.ignore(Effect.timeout(paid, 20_000)) }), r.act("next")),
+    [],
+    "next"
+  ],
+  "a fiber that outlives its activity does not hold the run": [
+    (r) =>
+      then(
+        Activity.make({ name: "pool", execute: Effect.asVoid(Effect.forkDetach(lookUp(day / 2))) }),
+        sleep(hour),
+        r.act("next")
+      ),
+    [],
+    "next"
+  ],
   "work in an activity outlasts that activity's own timer": [
     (r) =>
       Activity.make({
@@ -152,6 +190,36 @@ describe.runIf(isSupported)("a replay", () => {
     )
     await play(world, order, ...actions, day)
     expect([await world.status(Order), recorder.events.join(" ")]).toEqual([expect.stringContaining(result), events])
+  })
+
+  it("gives each execution its turn at a shared lock", async () => {
+    const recorder = new Recorder()
+    const lock = Semaphore.makeUnsafe(1)
+    await using world = await start(
+      Order.toLayer(() => Effect.as(all(lock.withPermit(slow(recorder, "ask", 6000)), paid), ""))
+    )
+    await play(
+      world,
+      Effect.forEach(["a", "b", "c", "d", "e"], (id) => Order.execute({ id }, { discard: true })),
+      120_000
+    )
+    expect(recorder.events.filter((each) => each === "ask-done")).toHaveLength(5)
+  })
+
+  it.each<[string, (a: Step) => Step, (a: Step) => Step]>([
+    ["removes", (a) => Effect.timeoutOption(a, 10_000), (a) => a],
+    ["adds", (a) => a, (a) => then(Effect.timeoutOption(new Recorder().act("screen"), 10_000), a)]
+  ])("keeps a sleep's deadline if a deploy %s a timeout", async (_, before, after) => {
+    const { act, events } = new Recorder()
+    const version = (first: Step) =>
+      Order.toLayer(() => Effect.as(all(then(first, Effect.sleep(30 * day), act("delete")), paid), ""))
+    await using world = await start(version(before(act("a"))))
+    await play(world, order, hour)
+    await world.deploy(version(after(act("a"))))
+    await play(world, pay, 29 * day)
+    expect(events).toEqual(["a"])
+    await world.advance(day)
+    expect(events).toEqual(["a", "delete"])
   })
 
   it("repeats no interrupt or poll", async () => {

@@ -35,9 +35,9 @@ const find = async ({ executions }: World, workflow = Order) => {
   return { address, known: await executions.read(address) ?? expect.unreachable() }
 }
 const obstacleOf = async (world: World) => (await Rewind.planFor(world.executions, (await find(world)).known)).obstacle
-const retry = async (world: World, { isFromStart = false, workflow = Order } = {}) => {
+const retry = async (world: World, { workflow = Order } = {}) => {
   const { address, known: { incarnation, runs } } = await find(world, workflow)
-  await world.executions.send({ ...address, event: { _tag: "Retry", incarnation, runs, isFromStart } })
+  await world.executions.send({ ...address, event: { _tag: "Retry", incarnation, runs } })
   await world.advance(hour)
 }
 const handler = (
@@ -119,7 +119,7 @@ describe.runIf(isSupported)("a retry of a failed execution", () => {
     expect([await world.status(Order), service.events]).toEqual(["done", ["optional", "next"]])
   })
 
-  it("has to begin again once a compensation or a finalizer has run", async () => {
+  it("is refused once a compensation or a finalizer has run", async () => {
     const service = new Service()
     const ship = service.call("ship", "no")
     await using locked = await start(handler(Effect.ensuring(ship, service.act("unlock"))))
@@ -132,9 +132,15 @@ describe.runIf(isSupported)("a retry of a failed execution", () => {
     )
     await play(world, order)
     expect(await obstacleOf(world)).toBe("its compensations have run")
-    service.outages = 0
-    await retry(world, { isFromStart: true })
-    expect([await world.status(Order), service.events.join(" ")]).toEqual(["done", "charge ship refund charge ship"])
+  })
+
+  it("gives a step that has timed out another try", async () => {
+    const service = new Service()
+    service.during = () => service.events.length === 1 ? Effect.never : Effect.void
+    await using world = await start(handler(Effect.mapError(Effect.timeout(service.act("slow"), 3000), String)))
+    await play(world, order, hour)
+    await retry(world)
+    expect([await world.status(Order), service.events]).toEqual(["done", ["slow", "slow"]])
   })
 
   it("continues a compensation that has failed", async () => {
@@ -165,6 +171,14 @@ describe.runIf(isSupported)("a retry of a failed execution", () => {
 })
 
 describe.runIf(isSupported)("a resume", () => {
+  it("is not needed for the loser of a race", async () => {
+    const slow = Activity.make({ name: "slow", execute: Effect.never })
+    await using world = await start(
+      Fragile.toLayer(() => Effect.as(Effect.race(slow, new Service().act("fast")), "done"))
+    )
+    expect(await world.call(Fragile.execute({ id: "a" }))).toBe("done")
+  })
+
   it.each([{ times: 1 }, { times: 1, schedule: Schedule.spaced(hour) }])(
     "gives a step new attempts",
     async (policy) => {

@@ -2,6 +2,7 @@
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
+import type { Scheduler } from "effect/Scheduler"
 import type * as Scope from "effect/Scope"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
@@ -35,12 +36,14 @@ export class Fibers {
   readonly #outside = new Set<unknown>()
   readonly #onChange: () => void
   #live = 0
+  #root: AnyFiber | undefined
 
   constructor(onChange: () => void) {
     this.#onChange = onChange
   }
 
-  onStart(): void {
+  onStart(fiber?: AnyFiber): void {
+    this.#root ??= fiber
     this.#live++
   }
 
@@ -60,12 +63,32 @@ export class Fibers {
     this.#outside.delete(fiber)
   }
 
-  /** Work is `external` only if `root` waits for it. */
-  work(root?: AnyFiber): Work | undefined {
+  /** Counts a scheduler's tasks as work. A queue or a latch wakes its fibers in one. */
+  follow(scheduler: Scheduler): Scheduler {
+    const makeDispatcher: Scheduler["makeDispatcher"] = () => {
+      const dispatcher = scheduler.makeDispatcher()
+      const scheduleTask: typeof dispatcher.scheduleTask = (task, priority) => {
+        this.onStart()
+        dispatcher.scheduleTask(() => {
+          this.onEnd()
+          task()
+        }, priority)
+      }
+      return { scheduleTask, flush: () => dispatcher.flush() }
+    }
+    return {
+      executionMode: scheduler.executionMode,
+      shouldYield: (fiber) => scheduler.shouldYield(fiber),
+      makeDispatcher
+    }
+  }
+
+  /** Work is `external` only if the first fiber waits for it. */
+  work(): Work | undefined {
     if (this.#live > this.#blocked.size) return "computing"
     if (this.#outside.size === 0) return undefined
 
-    const awaited = new Set<unknown>([root])
+    const awaited = new Set<unknown>([this.#root])
     for (const fiber of awaited) {
       const blockedOn = this.#blocked.get(fiber)
       if (blockedOn === undefined && this.#outside.has(fiber)) return "external"

@@ -6,6 +6,8 @@ import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Exit from "effect/Exit"
 import * as Fiber from "effect/Fiber"
+import * as Random from "effect/Random"
+import { Scheduler } from "effect/Scheduler"
 import * as Schema from "effect/Schema"
 import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
@@ -31,16 +33,27 @@ export interface Handler {
 const concurrentInterrupts = 16
 
 /** Outside activities, the time is that of the last outcome, and a sleep is recorded. A timeout or a schedule then does
- * the same in every replay. Spans keep the real time. */
-const makeClock = (run: Run, real: Clock.Clock): Clock.Clock => {
-  const now = (): number => run.journal.time
-  const sleep: Clock.Clock["sleep"] = (duration) =>
-    Duration.isPositive(duration) ? Steps.sleep(run, "Effect.sleep", duration) : Effect.yieldNow
-  return Object.assign(Object.create(real), {
-    currentTimeMillisUnsafe: now,
-    currentTimeMillis: Effect.sync(now),
-    sleep
-  })
+ * the same in every replay. */
+const makeClock = (run: Run): Clock.Clock => {
+  const millis = (): number => run.journal.time
+  const nanos = (): bigint => BigInt(millis()) * 1_000_000n
+  return {
+    currentTimeMillisUnsafe: millis,
+    currentTimeMillis: Effect.sync(millis),
+    currentTimeNanosUnsafe: nanos,
+    currentTimeNanos: Effect.sync(nanos),
+    monotonicTimeNanosUnsafe: nanos,
+    monotonicTimeNanos: Effect.sync(nanos),
+    sleep: (duration) => Duration.isPositive(duration) ? Steps.sleep(run, Duration.toMillis(duration)) : Effect.yieldNow
+  }
+}
+
+/** A jittered schedule draws the same numbers in every replay. */
+const makeRandom = (seed: string): Random.Random => {
+  let count = 0
+  const nextDoubleUnsafe = (): number =>
+    process.getBuiltinModule("node:crypto").hash("sha256", `${seed}/${count++}`, "buffer").readUIntBE(0, 6) / 2 ** 48
+  return { nextDoubleUnsafe, nextIntUnsafe: () => Math.floor((2 * nextDoubleUnsafe() - 1) * Number.MAX_SAFE_INTEGER) }
 }
 
 const interruptChildren = (run: Run): Effect.Effect<void> => {
@@ -86,9 +99,13 @@ export const run = async (handler: Handler, ledger: Ledger, context: Context.Con
   const { workflow } = handler
   const { address, began, executions } = ledger.options
   const instance = WorkflowInstance.initial(workflow, address.id)
-  const clock = Context.get(context, Clock.Clock)
+  const scheduler = Context.get(context, Scheduler)
+  const real = Context.make(Clock.Clock, Context.get(context, Clock.Clock)).pipe(
+    Context.add(Scheduler, scheduler),
+    Context.add(Random.Random, Context.get(context, Random.Random))
+  )
   let onUnwind: (() => void) | undefined
-  const self = new Run(ledger, instance, clock, () => onUnwind?.())
+  const self = new Run(ledger, instance, real, () => onUnwind?.())
   const { journal } = self
 
   /** The outcome of the body, as opposed to its finalizers. */
@@ -132,7 +149,9 @@ export const run = async (handler: Handler, ledger: Ledger, context: Context.Con
   const own = context.pipe(
     Context.add(WorkflowInstance, instance),
     Context.add(CurrentFrame, { run: self, counter: new History.Counter() }),
-    Context.add(Clock.Clock, makeClock(self, clock)),
+    Context.add(Clock.Clock, makeClock(self)),
+    Context.add(Scheduler, self.bodyFibers.follow(scheduler)),
+    Context.add(Random.Random, makeRandom(began.incarnation)),
     Context.add(Internals.Supervisor, self.bodyFibers)
   )
   self.root = Effect.runForkWith(own)(

@@ -2,7 +2,6 @@
  *
  * A failure of the platform must never become the workflow's result, or run its compensations. It therefore does not
  * fail a step. It stops the journal, and the run is then abandoned. */
-import * as Clock from "effect/Clock"
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
 import * as Fiber from "effect/Fiber"
@@ -38,17 +37,23 @@ export class Run {
   readonly instances: Set<Instance> = new Set()
   /** The fiber that ends with the workflow. */
   root: Fiber.Fiber<unknown, unknown> | undefined
-  readonly #stepFibers = new Internals.Fibers(() => this.journal.wake())
-  readonly #clock: Clock.Clock
+  /** The fibers of each running step. Those that outlive it no longer count. */
+  readonly #steps = new Set<Internals.Fibers>()
+  /** The services that the body replaces, for its steps. */
+  readonly #real: Context.Context<never>
+  /** The step that was requested just now. */
+  #latest: Request | undefined
   /** Interrupt the parked fibers, some of which are uninterruptible. */
   readonly #parked = new Set<() => void>()
 
-  constructor(ledger: Ledger, instance: Instance, clock: Clock.Clock, unwind: () => void) {
+  constructor(ledger: Ledger, instance: Instance, real: Context.Context<never>, unwind: () => void) {
     this.instance = instance
-    this.#clock = clock
+    this.#real = real
     this.instances.add(instance)
     this.journal = new Journal(ledger, {
-      work: () => this.bodyFibers.work(this.root) ?? (this.#stepFibers.work() && "background"),
+      work: () =>
+        this.bodyFibers.work() ?? (this.#steps.values().some((each) => each.work()) ? "background" : undefined),
+      hasActiveStep: () => this.#steps.values().some((each) => (each.work() ?? "background") !== "background"),
       undoCount: () => Internals.countFinalizers(instance.scope),
       unwind
     })
@@ -61,12 +66,26 @@ export class Run {
 
       const cancel = register((value) => {
         this.#parked.delete(abort)
+        this.#latest = undefined
         resume(Effect.succeed(value))
       })
       const abort = (): void => resume(Effect.andThen(cancel, Effect.interrupt))
       this.#parked.add(abort)
       return Effect.andThen(Effect.sync(() => this.#parked.delete(abort)), cancel)
     }, { blockedOn: Internals.parked })
+  }
+
+  /** The name of a step that began in the same instant, as that of a timeout does. */
+  get sibling(): string | undefined {
+    return this.#latest?.name.name
+  }
+
+  #request(demand: Demand): Request {
+    const request = this.journal.request(demand)
+    if (demand.within !== undefined || (demand.begin ?? demand.findSignal) === undefined) return request
+    if (this.#latest === undefined) queueMicrotask(() => this.#latest = undefined)
+    this.#latest = request
+    return request
   }
 
   /** Numbers a name within the fiber's frame. */
@@ -83,45 +102,44 @@ export class Run {
       (name) =>
         CurrentFrame.use((frame) =>
           this.park((resolve) => {
-            const request = this.journal.request({ ...demand, name, within: frame?.within, resolve })
+            const request = this.#request({ ...demand, name, within: frame?.within, resolve })
             return Effect.sync(() => this.journal.withdraw(request))
           })
         )
     )
   }
 
-  /** Returns a step's entry. Without one, `work` runs first, in a fiber of its own and with the real clock. It
+  /** Returns a step's entry. Without one, `work` runs first, in a fiber of its own and with the real services. It
    * is uninterruptible by default, so that what has happened is recorded. */
   step<R>(name: History.Name, work: Effect.Effect<Done, never, R>): Effect.Effect<History.Entry, never, R> {
     return Effect.contextWith((context: Context.Context<R>) =>
       this.park((resolve) => {
         let fiber: Fiber.Fiber<void> | undefined
-        const begin = (): void => {
-          const own = context.pipe(
-            Context.add(CurrentFrame, { run: this, counter: new History.Counter(), within: request }),
-            Context.add(Clock.Clock, this.#clock),
-            Context.add(Internals.Supervisor, this.#stepFibers)
-          )
-          fiber = Effect.runForkWith(own)(Effect.map(work, (done) => this.#finish(request, done)), {
-            uninterruptible: true
-          })
+        let isInterrupted = false
+        const finish = (done: Done): void => {
+          if (done === undefined) return
+          if (!("stop" in done)) this.journal.finish(request, done)
+          else if (!isInterrupted) this.journal.stop(done.stop, request)
         }
-        const request = this.journal.request({
-          name,
-          within: Context.get(context, CurrentFrame)?.within,
-          begin,
-          resolve
+        const begin = (): void => {
+          const frame = { run: this, counter: new History.Counter(), within: request }
+          const fibers = new Internals.Fibers(this.journal.wake)
+          const own = Context.merge(context, this.#real).pipe(
+            Context.add(CurrentFrame, frame),
+            Context.add(Internals.Supervisor, fibers)
+          )
+          this.#steps.add(fibers)
+          fiber = Effect.runForkWith(own)(Effect.map(work, finish), { uninterruptible: true })
+          fiber.addObserver(() => this.#steps.delete(fibers))
+        }
+        const request = this.#request({ name, within: Context.get(context, CurrentFrame)?.within, begin, resolve })
+        const interrupt = Effect.suspend(() => {
+          isInterrupted = true
+          return fiber === undefined ? Effect.void : Fiber.interrupt(fiber)
         })
-        const interrupt = Effect.suspend(() => fiber === undefined ? Effect.void : Fiber.interrupt(fiber))
         return Effect.andThen(interrupt, Effect.sync(() => this.journal.withdraw(request)))
       })
     )
-  }
-
-  #finish(request: Request, done: Done): void {
-    if (done === undefined) return
-    if ("stop" in done) this.journal.stop(done.stop, request)
-    else this.journal.finish(request, done)
   }
 
   /** Stops the run from inside. The body never continues, so it cannot catch anything. */
