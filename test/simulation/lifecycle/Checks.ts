@@ -63,6 +63,7 @@ export const features = async (client: Client, { log, machines }: Side, isPartit
   for (const feature of new Set(log.map(({ feature }) => feature))) {
     await client.eventually("features", machines, async (machine) => {
       const problem = await feature.findProblem({ client, machine }, Features.stateOf(log, feature), { isPartitioned })
+      if (problem !== undefined && feature.needsLease === true && await awaitsLease(client, machine)) return undefined
       return problem && `${feature.name} on n${machine}: ${problem}`
     })
   }
@@ -116,3 +117,9 @@ export const release = (
     if (isOver && attempted === version && verdict?.outcome === "returned") throw new Violation("upgradable", problem)
     return problem
   })
+
+/** Whether `doctor` says that work is waiting for nodes that have failed. */
+const awaitsLease = async (client: Client, machine: number): Promise<boolean> => {
+  const { body } = await client.request(machine, "/system/doctor")
+  return /(schedules|some jobs) are waiting for/.test(body) && /n[\d.b]+ has failed/.test(body)
+}

@@ -24,6 +24,8 @@ export interface Feature {
   setUp?(target: Target, deploy: (name: string, fields?: object) => Promise<void>): Promise<Change | void>
   /** Makes one change. `choice` is a seeded number from 0 to 99, and `serial` is unique within the scenario. */
   write(target: Target, state: State, options: { readonly choice: number; readonly serial: number }): Promise<Change>
+  /** Whether its work may wait while most nodes are out of reach. */
+  readonly needsLease?: boolean
   /** Compares one node with the state, and is polled until it finds no problem. During a partition, a function's code may be out
    * of reach. */
   findProblem(target: Target, state: State, options: { readonly isPartitioned: boolean }): Promise<string | undefined>

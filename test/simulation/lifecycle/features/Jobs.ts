@@ -32,6 +32,7 @@ export const findJobProblem = async (
 
 export const jobs: Feature = {
   name: "jobs",
+  needsLease: true,
   setUp: async (target, deploy) => {
     await deploy(name)
     return enqueue(target)

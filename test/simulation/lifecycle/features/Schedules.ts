@@ -16,6 +16,7 @@ const read = async ({ client, machine }: Target): Promise<Schedule | undefined> 
 
 export const schedules: Feature = {
   name: "schedules",
+  needsLease: true,
   setUp: async (target, deploy) => {
     await deploy(name, { options: { schedules: [{ cron: `*/${periodMs / 1000} * * * * *`, overlap: "allow" }] } })
     let first = NaN
@@ -43,7 +44,7 @@ export const schedules: Feature = {
     const extra = [...state].filter(([key]) => key !== firstKey)
     const queues = await target.client.read<ReadonlyArray<Queue>>(target.machine, "/system/queues")
     const queue = queues?.find((each) => each.function === name)
-    // Both sides of a partition run the schedule, so there can be more jobs than counted runs.
+    // A run can be repeated after a failover, so there can be more jobs than counted runs.
     if ((queue?.succeeded ?? 0) < runs + extra.length) {
       return `${runs + extra.length} runs left ${JSON.stringify(queue)}`
     }
