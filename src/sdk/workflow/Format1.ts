@@ -19,12 +19,7 @@ export interface Converted {
 }
 
 /** Returns the end of the wait for a signal or a timer, if a run has seen it. */
-const toWaits = (entry: Entry, settled: number, stored: History.Entries): ReadonlyArray<Entry> => {
-  const { at, callId, kind, name, until = Infinity } = entry
-  // An activity that was interrupted, and has no later result, may have timed out.
-  if (kind === "timeout" && !stored.has(History.idOf({ ...entry, kind: "activity" }))) {
-    return [{ kind: "wait", name: History.nameOfTimeout(name), at, until: at, position: entry.position }]
-  }
+const toWaits = ({ at, callId, kind, name, until = Infinity }: Entry, settled: number): ReadonlyArray<Entry> => {
   if (kind === "timer") return until <= settled ? [{ kind: "wait", name, at: until, until }] : []
   const isSeen = kind === "signal" && (callId !== undefined || at <= settled)
   return isSeen ? [{ kind: "wait", name, at, until: at, signal: name }] : []
@@ -34,7 +29,7 @@ const timeOf = ({ at, kind, until = at }: Entry): number => kind === "failure" ?
 
 export const convert = ({ settled }: Execution, stored: ReadonlyMap<string, Entry>): Converted => {
   const old = settled === undefined ? [] : [...stored.values()].filter(({ count }) => count === undefined)
-  const outcomes = [...old.filter(History.isOutcome), ...old.flatMap((entry) => toWaits(entry, settled ?? 0, stored))]
+  const outcomes = [...old.filter(History.isOutcome), ...old.flatMap((entry) => toWaits(entry, settled ?? 0))]
     .sort((a, b) => timeOf(a) - timeOf(b) || History.byPosition(a, b))
     .map((entry, index, { length }): Entry => ({ outcome: {}, ...entry, position: index - length }))
   const ordered = outcomes.filter(({ isInner }) => isInner !== true)
@@ -44,8 +39,10 @@ export const convert = ({ settled }: Execution, stored: ReadonlyMap<string, Entr
     return (entry.kind === "activity" || entry.kind === "child") && result !== undefined && !History.hasFailed(result)
   }
   const timers = old.filter(({ kind }) => kind === "timer")
+  const dropped = old.filter(({ kind }) => kind === "timeout")
+    .map((entry): Entry => ({ kind: "timeout", name: History.idOf({ ...entry, kind: "activity" }), at: entry.at }))
   return {
-    entries: new Map([...timers, ...outcomes].map((entry) => [History.idOf(entry), entry])),
+    entries: new Map([...timers, ...dropped, ...outcomes].map((entry) => [History.idOf(entry), entry])),
     ordered,
     undoable: ordered.filter(hasSucceeded).map(History.idOf)
   }

@@ -95,8 +95,6 @@ export const byPosition = (a: Entry, b: Entry): number => (a.position ?? 0) - (b
 
 export const nameOfChild = ({ id, workflow }: Address): string => `${workflow}/${id}`
 
-export const nameOfTimeout = (step: string): string => `Effect.sleep beside ${step}`
-
 /** Numbers the steps of one body or activity that have the same name. */
 export class Counter {
   readonly #counts = new Map<string, number>()

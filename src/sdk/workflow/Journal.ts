@@ -61,7 +61,8 @@ export const inMemoryMs = 1000
 const maxRecoveries = 3
 /** Past the limit of its history, a body that has caught the error may still use this much to clean up. */
 const reserveBytes = 4 * 1024 * 1024
-const maxPollMs = 3_600_000
+/** A replay that a lock holds up may have an event to handle, so it does not back off. */
+const stalledPollMs = 60_000
 /** A long replay lets other calls run after this many passes. */
 const passesPerTurn = 256
 const again = -Infinity
@@ -276,8 +277,8 @@ export class Journal {
     const isRecovering = began.lock?.isTakeover === true && began.attempts <= maxRecoveries
     const missedAt = isStopping ? this.#requests.findMissedUndo()?.position : undefined
     // The loser of a race must not win while the replay is on its way to the end of that race.
-    const isOnItsWay = (this.#requests.isBehind || work !== undefined) && open.some(({ wasDropped }) => !wasDropped)
-    const holdsDropped = isOnItsWay || work === "external" || isStopping
+    const isBehind = this.#requests.isBehind && open.some(({ wasDropped }) => !wasDropped)
+    const holdsDropped = isBehind || work !== undefined || isStopping
 
     return ({ after, afterReplayed, begin, findSignal, time, wasDropped, within }) => {
       if (within !== undefined) return true
@@ -346,7 +347,8 @@ export class Journal {
       History.abridge(name.name)
     )
     // No event tells when a lock outside the execution is free, so it looks again, less and less often.
-    const next = Math.min(wakeAt, work === undefined ? Infinity : now + Math.min(now - this.time, maxPollMs))
+    const pollMs = this.#requests.isStalled ? stalledPollMs : now - this.time
+    const next = Math.min(wakeAt, work === undefined ? Infinity : now + pollMs)
     const hasListener = open.some(({ findSignal }) => findSignal !== undefined)
     const { signals } = hasListener ? this.ledger : this.ledger.current
     return this.#pause({ _tag: "Waiting", signals, awaits, wakeAt: next === Infinity ? undefined : next })

@@ -26,8 +26,11 @@ const errorsOf = (outcome: Execution.Outcome | undefined): ReadonlyArray<string>
     ? outcome.reasons.map((each) => JSON.stringify(Object.values(each)))
     : []
 
-/** Returns the entries of a failed step: a child's start and result, or an activity's attempts with their waits. */
+/** Returns the entries of a failed step: a deadline, a child's start and result, or an activity's attempts with their waits. */
 const attemptsOf = (failed: Entry, entries: History.Entries, ordered: ReadonlyArray<Entry>): ReadonlyArray<Entry> => {
+  if (failed.kind === "wait" && failed.signal === undefined) {
+    return [entries.get(History.idOf({ ...failed, kind: "timer" })) ?? failed, failed]
+  }
   if (failed.kind === "wait") {
     const rest = (["child", "signal"] as const).flatMap((kind) =>
       entries.get(History.idOf({ kind, name: failed.name })) ?? []
@@ -50,13 +53,11 @@ const attemptsOf = (failed: Entry, entries: History.Entries, ordered: ReadonlyAr
   return [...waits, ...inner, ...own]
 }
 
-/** Returns the entries of a deadline that has interrupted a step, if that is the last thing that the body has seen. */
-const findTimeout = (entries: History.Entries, ordered: ReadonlyArray<Entry>): ReadonlyArray<Entry> | undefined => {
-  const last = ordered.findLast((entry) => History.isOutcome(entry) && entry.kind !== "failure")
-  if (last?.kind !== "wait" || last.signal !== undefined) return undefined
-  const hasInterrupted = ordered.some((entry) => entry.kind === "timeout" && isAfter(entry, last))
-  return hasInterrupted ? [entries.get(History.idOf({ ...last, kind: "timer" })) ?? last, last] : undefined
-}
+/** Finds the last deadline that has interrupted a step. */
+const findTimeout = (ordered: ReadonlyArray<Entry>): Entry | undefined =>
+  ordered.findLast(({ kind, signal }, at) =>
+    kind === "wait" && signal === undefined && ordered[at + 1]?.kind === "timeout"
+  )
 
 /** `result` is the error that the execution has failed or been suspended with. */
 const plan = (entries: History.Entries, result: Execution.Outcome | undefined): Plan => {
@@ -71,11 +72,12 @@ const plan = (entries: History.Entries, result: Execution.Outcome | undefined): 
 
   // An earlier failure with another error has been caught, and stands.
   const errors = errorsOf(result)
-  const failed = steps.findLast((step) =>
-    errorsOf(outcomeOf(step)).some((error) => step === steps.at(-1) || errors.includes(error))
-  )
+  const failed =
+    steps.findLast((step) =>
+      errorsOf(outcomeOf(step)).some((error) => step === steps.at(-1) || errors.includes(error))
+    ) ?? (errors.some((error) => error.includes("TimeoutError")) ? findTimeout(ordered) : undefined)
   const failure = entries.get(History.idOf(History.failure))
-  const stale = findTimeout(entries, ordered) ?? (failed === undefined ? [] : attemptsOf(failed, entries, ordered))
+  const stale = failed === undefined ? [] : attemptsOf(failed, entries, ordered)
   if (failure === undefined || (failed !== undefined && isAfter(failed, failure))) return { stale, obstacle: undefined }
 
   const later = steps.find((step) => isAfter(step, failed ?? failure) && step.at >= ((failed ?? failure).until ?? 0))

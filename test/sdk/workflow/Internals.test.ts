@@ -6,7 +6,7 @@ import * as Internals from "../../../src/sdk/workflow/effect/Internals.ts"
 import { declare, isSupported } from "./World.ts"
 
 const { WorkflowInstance } = WorkflowEngine
-const parked = Effect.callback<void>(() => {}, { blockedOn: Internals.parked })
+const parked = Internals.park<void>(() => {})
 const external = Effect.promise(() => new Promise(() => {}))
 
 describe.runIf(isSupported)("Effect", () => {

@@ -222,6 +222,37 @@ describe.runIf(isSupported)("a replay", () => {
     expect(events).toEqual(["a", "delete"])
   })
 
+  it.each<[string, (remind: Step) => ReadonlyArray<Step>, (remind: Step) => ReadonlyArray<Step>]>([
+    ["removes a reminder", (remind) => [paid, remind], () => [paid]],
+    ["adds a reminder", () => [paid], (remind) => [paid, remind]],
+    ["adds a first step", () => [paid], () => [then(new Recorder().act("first"), paid)]]
+  ])("keeps a race's deadline if a deploy %s", async (_, before, after) => {
+    const remind = then(Effect.sleep(day), Effect.never)
+    const version = (steps: ReadonlyArray<Step>) =>
+      Order.toLayer(() => Effect.as(race(...steps, Effect.sleep(30 * day)), "late"))
+    await using world = await start(version(before(remind)))
+    const id = String(await world.call(order))
+    await world.advance(hour)
+    await world.deploy(version(after(remind)))
+    await play(world, Order.resume(id), 29 * day)
+    expect(await world.status(Order)).toBe("waiting")
+    await world.advance(day)
+    expect(await world.status(Order)).toBe("late")
+  })
+
+  it("keeps the result of a race while another execution holds its lock", async () => {
+    const { act, events } = new Recorder()
+    const lock = Semaphore.makeUnsafe(1)
+    const decided = Effect.flatMap(Effect.timeoutOption(lock.withPermit(act("charge")), 5000), ({ _tag }) => act(_tag))
+    await using world = await start(Order.toLayer(() => Effect.andThen(decided, paid)))
+    await play(world, order, hour)
+    Effect.runSync(lock.take(1))
+    await play(world, pay, 40_000)
+    Effect.runSync(lock.release(1))
+    await world.advance(120_000)
+    expect([await world.status(Order), events]).toEqual(["paid", ["charge", "Some"]])
+  })
+
   it("repeats no interrupt or poll", async () => {
     const body = Effect.gen(function*() {
       const id = yield* Child.executionId({ id: "a" })

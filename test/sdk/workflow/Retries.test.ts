@@ -171,6 +171,19 @@ describe.runIf(isSupported)("a retry of a failed execution", () => {
 })
 
 describe.runIf(isSupported)("a resume", () => {
+  it("keeps a deadline that the workflow has handled", async () => {
+    const version = (late: Effect.Effect<string>) =>
+      Fragile.toLayer(() =>
+        Effect.timeoutOrElse(DurableDeferred.await(Approval), { duration: hour, orElse: () => late })
+      )
+    await using world = await start(version(Effect.die("bug")))
+    const id = String(await world.call(Fragile.execute({ id: "a" }, { discard: true })))
+    await play(world, day, approve(Fragile as never, "paid"))
+    await world.deploy(version(Effect.succeed("late")))
+    await play(world, Fragile.resume(id))
+    expect(await world.status(Fragile)).toBe("late")
+  })
+
   it("is not needed for the loser of a race", async () => {
     const slow = Activity.make({ name: "slow", execute: Effect.never })
     await using world = await start(

@@ -17,7 +17,16 @@ export const Supervisor = /* @__PURE__ */ Context.Reference<Fibers | undefined>(
 })
 
 /** The `blockedOn` of a fiber that waits for the journal. */
-export const parked = {}
+const parked = {}
+
+type Register<A> = (resume: (effect: Effect.Effect<A>) => void) => Effect.Effect<void> | void
+
+/** Like `Effect.callback`, for a wait that only the journal ends. */
+export const park = <A>(register: Register<A>): Effect.Effect<A> => {
+  // Effect 4.1 does not declare the options.
+  const callback: (register: Register<A>, options: { readonly blockedOn: object }) => Effect.Effect<A> = Effect.callback
+  return callback(register, { blockedOn: parked })
+}
 
 /** Returns the fibers that a blocked one waits for, if that is all that it waits for. */
 const fibersOf = (blockedOn: object): Iterable<unknown> | undefined => {

@@ -41,8 +41,6 @@ export class Run {
   readonly #steps = new Set<Internals.Fibers>()
   /** The services that the body replaces, for its steps. */
   readonly #real: Context.Context<never>
-  /** The step that was requested just now. */
-  #latest: Request | undefined
   /** Interrupt the parked fibers, some of which are uninterruptible. */
   readonly #parked = new Set<() => void>()
 
@@ -61,31 +59,17 @@ export class Run {
 
   /** Blocks the fiber until `register` resumes it. Once the run has ended, it interrupts the fiber instead. */
   park<A>(register: (resume: (value: A) => void) => Effect.Effect<void>): Effect.Effect<A> {
-    return Effect.callback<A>((resume) => {
+    return Internals.park<A>((resume) => {
       if (this.journal.isClosed) return resume(Effect.interrupt)
 
       const cancel = register((value) => {
         this.#parked.delete(abort)
-        this.#latest = undefined
         resume(Effect.succeed(value))
       })
       const abort = (): void => resume(Effect.andThen(cancel, Effect.interrupt))
       this.#parked.add(abort)
       return Effect.andThen(Effect.sync(() => this.#parked.delete(abort)), cancel)
-    }, { blockedOn: Internals.parked })
-  }
-
-  /** The name of a step that began in the same instant, as that of a timeout does. */
-  get sibling(): string | undefined {
-    return this.#latest?.name.name
-  }
-
-  #request(demand: Demand): Request {
-    const request = this.journal.request(demand)
-    if (demand.within !== undefined || (demand.begin ?? demand.findSignal) === undefined) return request
-    if (this.#latest === undefined) queueMicrotask(() => this.#latest = undefined)
-    this.#latest = request
-    return request
+    })
   }
 
   /** Numbers a name within the fiber's frame. */
@@ -102,7 +86,7 @@ export class Run {
       (name) =>
         CurrentFrame.use((frame) =>
           this.park((resolve) => {
-            const request = this.#request({ ...demand, name, within: frame?.within, resolve })
+            const request = this.journal.request({ ...demand, name, within: frame?.within, resolve })
             return Effect.sync(() => this.journal.withdraw(request))
           })
         )
@@ -132,7 +116,12 @@ export class Run {
           fiber = Effect.runForkWith(own)(Effect.map(work, finish), { uninterruptible: true })
           fiber.addObserver(() => this.#steps.delete(fibers))
         }
-        const request = this.#request({ name, within: Context.get(context, CurrentFrame)?.within, begin, resolve })
+        const request = this.journal.request({
+          name,
+          within: Context.get(context, CurrentFrame)?.within,
+          begin,
+          resolve
+        })
         const interrupt = Effect.suspend(() => {
           isInterrupted = true
           return fiber === undefined ? Effect.void : Fiber.interrupt(fiber)

@@ -155,16 +155,12 @@ export const isRace = (name: string): boolean => name.startsWith("raceAll/")
 export const addClock = ({ deferred, duration }: DurableClock.DurableClock): void =>
   void durations.set(deferred, duration)
 
-/** `Effect.sleep` has no name, and a counter alone would give it another one's timer after a deploy. A timeout is
- * therefore named after its step, and any other sleep after its rough length, which allows for a computed one. */
+/** `Effect.sleep` is known by its duration alone, which no other step and no timing can change. Two digits leave a
+ * duration from `Math.random` only a few names. */
 export const sleep = (run: Run, ms: number): Effect.Effect<void> =>
-  Effect.suspend(() => {
-    const { sibling } = run
-    const name = sibling === undefined
-      ? `Effect.sleep of about ${2 ** Math.round(Math.log2(ms))} ms`
-      : History.nameOfTimeout(sibling)
-    return Effect.asVoid(run.wait(name, { deadline: (now) => now + ms }))
-  })
+  Effect.asVoid(
+    run.wait(`Effect.sleep of about ${Number((ms / 1000).toPrecision(2))} s`, { deadline: (now) => now + ms })
+  )
 
 const finderOf = ({ journal: { ledger } }: Run, name: string): () => History.Entry | undefined => {
   const id = History.idOf({ kind: "signal", name })
