@@ -244,9 +244,10 @@ for (
   const [folder, entries] of [
     ["executor", Entries.executor],
     ["hooks", Entries.handlers],
-    ["sdk/router", Entries.router],
     ["backup/offsite", Entries.backups],
-    ...Entries.workerd.map((entry) => [Path.dirname(Published.outputName(entry)), [entry]] as const),
+    ...[...Entries.router, ...Entries.workerd].map((entry) =>
+      [Path.dirname(Published.outputName(entry)), [entry]] as const
+    ),
     ["node/jobs", Entries.jobs],
     ["node/kv", Entries.kvThread]
   ] as const

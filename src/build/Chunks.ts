@@ -29,6 +29,7 @@ export const parts: Uses = {
   functions: ["sdk/Functions.ts", "sdk/effect/KvNamespace.ts"],
   kv: ["sdk/kv/Kv.ts"],
   workflows: ["sdk/workflow/effect/Engine.ts"],
+  plain: ["sdk/workflow/plain/Workflows.ts"],
   adminApi: ["platform/api/AdminApi.ts"],
   membership: ["library/membership/Membership.ts"],
   member: ["library/member/NodeMember.ts"],

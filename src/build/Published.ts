@@ -49,7 +49,8 @@ export const outputName = (file: string): string =>
   PackageFile.builtPath(Path.posix.relative("src", file)).replace(/(\.d)?\.[jt]s$/, "")
 
 /** Returns the path under which an entry point is exported, such as `testing`, or `.` for the main one. */
-export const subpath = (entry: string): string => Path.posix.basename(Path.posix.dirname(outputName(entry)))
+export const subpath = (entry: string): string =>
+  Path.posix.basename(Path.posix.dirname(outputName(entry)).replace("workflow/plain", "workflows"))
 
 /** Translates a relative specifier in the source `file` for use in `folder`, a directory of the built package. */
 export const specifier = (file: string, path: string, folder = Path.posix.dirname(outputName(file))): string => {

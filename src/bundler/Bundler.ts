@@ -251,7 +251,10 @@ const make = async (given: string, settings: Options): Promise<Bundled> => {
   if (Routing.isDeclared(options.routing)) {
     if (command === undefined && runtime !== "static") return marked(await packRouted(path, options.routing, options))
     const rival = command === undefined ? "the static runtime" : "a command"
-    throw fileError(given, `declares routes or a handler type, which cannot be combined with ${rival}`)
+    throw fileError(
+      given,
+      `declares routes, a handler type, workflows or queues, which cannot be combined with ${rival}`
+    )
   }
   if (command !== undefined) {
     if (runtime === undefined || runtime === "process") {

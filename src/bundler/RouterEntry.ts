@@ -4,6 +4,7 @@ import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { ResolverFactory } from "rolldown/experimental"
 import * as Publication from "../contract/Publication.ts"
+import * as Declared from "../sdk/workflow/plain/Declared.ts"
 import type { Generated, Options, Plan } from "./Bundled.ts"
 import * as Code from "./Code.ts"
 import { type BundleError, displayPath, fileError } from "./Diagnostic.ts"
@@ -32,6 +33,7 @@ interface Resolved extends Routing.Route {
 }
 
 const routerName = ".shoal-router.mjs"
+const flowsName = ".shoal-flows.mjs"
 const googleFramework = "@google-cloud/functions-framework"
 
 /** The part of `cloudflare:workers` that needs none of Cloudflare's services. */
@@ -148,13 +150,21 @@ const isEdgeFunction = ({ source, type }: Resolved): boolean =>
   type === "vercel" && source !== undefined &&
   /\bruntime["']?\s*(?::\s*\w+\s*)?[:=]\s*["'`](?:experimental-)?edge["'`]/.test(Code.read(source).text)
 
+const modulesOf = (routes: ReadonlyArray<Resolved>): ReadonlyArray<string> => [
+  ...new Set(routes.flatMap(({ blocked, source }) => blocked === undefined && source || []))
+]
+
 const entryCode = (
   directory: string,
   routes: ReadonlyArray<Resolved>,
   { pages, routing }: { readonly routing: Routing.Routing; readonly pages: object | undefined }
 ): string => {
   const { define, independent, jsonEnv, stage } = routing
-  const options = JSON.stringify({ isIndependent: independent === true, stage })
+  const options = JSON.stringify({
+    isIndependent: independent === true,
+    stage,
+    hasJobs: Declared.hasJobs(routing) || undefined
+  })
   const runPaths = Routing.runPaths(routes)
   const lines = routes.map((route, at) => {
     const { binaryTypes, blocked, export: name, file = "", input, label, overridesFiles, path, source, type } = route
@@ -172,8 +182,15 @@ const entryCode = (
   const isWorker = routes.every(({ type }) => type === "cloudflare")
   const isServiceWorker = routes.some(hasServiceWorker)
   const location = `new URL("./${Publication.directory}/", import.meta.url)`
+  const router = `await Router.make([\n${lines.join(",\n")}\n], { pages, ...${options} })`
+  const hasFlows = Declared.isUsed(routing)
+  const modules = modulesOf(routes).map((source) => importOf(directory, source))
   return [
     `import * as Router from "./${routerName}"`,
+    hasFlows && `import * as Flows from "./${flowsName}"`,
+    hasFlows &&
+    `const flows = Flows.prepare(${JSON.stringify({ queues: routing.queues, workflows: routing.workflows })})`,
+    hasFlows && uses("cloudflare") && "Router.addBindings(flows.bindings)",
     uses("cloudflare") &&
     `Router.prepareCloudflare(${JSON.stringify({ jsonEnv, define, isServiceWorker })})`,
     !uses("cloudflare") && routes.some(isEdgeFunction) && "Router.prepareEdge()",
@@ -181,8 +198,32 @@ const entryCode = (
     !isWorker && routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
     !isWorker && "Router.intercept()",
     `const pages = ${pages && `Router.pages({ ...${JSON.stringify(pages)}, directory: ${location} })`}`,
-    `export default await Router.make([\n${lines.join(",\n")}\n], { pages, ...${options} })\n`
+    hasFlows
+      ? `export default await flows.wrap(${router}, [${modules.join(", ")}], ${
+        uses("cloudflare") ? "Router.workerEnv" : ""
+      })\n`
+      : `export default ${router}\n`
   ].filter((line) => line !== false).join("\n")
+}
+
+/** Lists the modules that a function can import without installing them. */
+const provide = async (directory: string, routing: Routing.Routing, routes: ReadonlyArray<Resolved>) => {
+  const workers = {
+    names: ["cloudflare:workers"],
+    path: Path.join(directory, ".shoal-workers.mjs"),
+    code: workersModule
+  }
+  const isWorker = routes.some(({ type }) => type === "cloudflare")
+  if (!Declared.isUsed(routing)) return isWorker ? [workers] : []
+
+  const flows = {
+    names: ["shoal/workflows", "cloudflare:workflows", ...isWorker ? [] : workers.names],
+    path: Path.join(directory, flowsName),
+    code: await ShippedCode.of(new URL("../sdk/workflow/plain/PlainMain.ts", import.meta.url))
+  }
+  return isWorker
+    ? [flows, { ...workers, code: `${workersModule}export { WorkflowEntrypoint } from "./${flowsName}"\n` }]
+    : [flows]
 }
 
 /** `path` is the project's directory, or its entry file if it has no routes. */
@@ -193,15 +234,15 @@ export const make = async (path: string, routing: Routing.Routing, options: Opti
   const routes = resolveRoutes(directory, routing, declared)
   const entry = Path.join(directory, ".shoal-routes.mjs")
   const code = await ShippedCode.of(new URL("../sdk/router/RouterMain.ts", import.meta.url))
-  const modules = [...new Set(routes.flatMap(({ blocked, source }) => blocked === undefined && source || []))]
-  const workers = routes.some(({ type }) => type === "cloudflare") ? [Path.join(directory, ".shoal-workers.mjs")] : []
+  const modules = modulesOf(routes)
+  const provided = await provide(directory, routing, routes)
   const generate = (pages?: object): Generated => ({
     modules,
-    aliases: new Map(workers.map((path) => ["cloudflare:workers", path])),
+    aliases: new Map(provided.flatMap(({ names, path }) => names.map((name) => [name, path] as const))),
     code: new Map([
       [entry, entryCode(directory, routes, { pages, routing })],
       [Path.join(directory, routerName), code],
-      ...workers.map((path) => [path, workersModule] as const)
+      ...provided.map(({ code, path }) => [path, code] as const)
     ])
   })
   const site = await PublicDirectory.make({

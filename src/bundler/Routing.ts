@@ -1,6 +1,7 @@
 /** The routes that a project declares in `function.json`. PURE. */
 import * as RouterLink from "../contract/protocol/RouterLink.ts"
 import * as RoutePath from "../sdk/router/RoutePath.ts"
+import * as Declared from "../sdk/workflow/plain/Declared.ts"
 
 export const handlerTypes = [
   "fetch",
@@ -47,7 +48,7 @@ export interface Guard {
   readonly accepted: ReadonlyArray<string>
 }
 
-export interface Routing extends Rules {
+export interface Routing extends Rules, Declared.Declared {
   /** Without routes, the function's entry file handles every request. */
   readonly routes?: ReadonlyArray<Route> | undefined
   /** The defaults for the routes. */
@@ -68,7 +69,7 @@ export interface Routing extends Rules {
 
 /** Whether the router calls the project's handlers. Otherwise, the executor detects the handler's type. */
 export const isDeclared = (routing: Routing | undefined): routing is Routing =>
-  (routing?.routes ?? routing?.type ?? routing?.export) !== undefined
+  (routing?.routes ?? routing?.type ?? routing?.export) !== undefined || Declared.isUsed(routing)
 
 export const methodsOf = ({ method }: Route): ReadonlyArray<string> | undefined =>
   method === undefined ? undefined : [method].flat()

@@ -62,7 +62,7 @@ export interface Options {
 const generatedModules = ({ aliases, code }: Generated): Plugin => ({
   name: "shoal-generated",
   resolveId: {
-    filter: { id: /\.shoal-|[%:]/ },
+    filter: { id: /\.shoal-|[%:]|^shoal\// },
     handler: (specifier, importer) => {
       if (importer === undefined) return specifier
       return code.has(importer)

@@ -48,7 +48,9 @@ const fieldsOf = Effect.fnUntraced(function*(directory: string, settings: Functi
     ...variables.map((name) => [name, settings.jsonEnv?.includes(name) ? "unknown" : "string"] as const),
     ...Object.keys(FunctionJson.bindingsOf(settings.kv)).map((name) =>
       [name, settings.transactions === false ? "Kv.Binding" : "Kv.Transactional"] as const
-    )
+    ),
+    ...Object.keys(settings.workflows ?? {}).map((name) => [name, "Workflows.Workflow"] as const),
+    ...Object.keys(settings.queues?.producers ?? {}).map((name) => [name, "Workflows.Queue"] as const)
   ])
   return fields
 })

@@ -14,6 +14,7 @@ import * as Schemas from "../../platform/api/Schemas.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as FlatSettings from "../../platform/deploy/FlatSettings.ts"
 import * as SettingChanges from "../../platform/deploy/SettingChanges.ts"
+import * as Declared from "../../sdk/workflow/plain/Declared.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import { pick } from "../client/Responses.ts"
 import type { CommandError } from "../Failure.ts"
@@ -90,7 +91,10 @@ export const keptOf = (live: Live, keep: boolean): Kept | undefined => {
   if (values.length + variables.length + Object.keys(build).length === 0 && volumes === undefined) return undefined
 
   // Wrangler's configuration declares a Worker's private bindings, and a stale one would hide a rename.
-  const kv = Record.filter(options.kv ?? {}, (to) => to !== true || workerd === undefined)
+  const kv = Record.filter(
+    options.kv ?? {},
+    (to, binding) => to === true ? workerd === undefined : !Declared.isImplied(binding)
+  )
   const wasSpa = keep && live.origins === undefined && live.options?.static?.spa === true
   return {
     limits,

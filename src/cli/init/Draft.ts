@@ -14,6 +14,7 @@ import * as Manifest from "../../contract/Manifest.ts"
 import * as SiteHeaders from "../../contract/SiteHeaders.ts"
 import * as SiteRedirects from "../../contract/SiteRedirects.ts"
 import * as ScheduleCheck from "../../platform/jobs/schedule/ScheduleCheck.ts"
+import type * as Declared from "../../sdk/workflow/plain/Declared.ts"
 import * as Config from "./Config.ts"
 import type { Level, Note } from "./Notes.ts"
 import { because, type Ledger, Setting } from "./Setting.ts"
@@ -87,6 +88,8 @@ export class Draft {
     redirectStatus?: number
     headersForFiles?: boolean
     kv?: ReadonlyArray<string> | Readonly<Record<string, string | true>>
+    workflows?: Declared.Declared["workflows"]
+    queues?: Declared.Declared["queues"]
     jsonEnv?: ReadonlyArray<string>
     define?: Readonly<Record<string, unknown>>
     workerd?: Readonly<Record<string, string | undefined>>

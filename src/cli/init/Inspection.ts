@@ -33,11 +33,11 @@ const features: ReadonlyArray<readonly [use: RegExp, outcome: string, level?: Le
   [/\bcaches\.(?:default|open)\b/, "the Cache API stores nothing", "changed"],
   [/\bstageVariables\b/, "event.stageVariables is always null"],
   [
-    /\b(?:HTMLRewriter|DurableObject|WorkflowEntrypoint|WebSocketPair|streamifyResponse|__STATIC_CONTENT\w*)\b/,
+    /\b(?:HTMLRewriter|DurableObject|WebSocketPair|streamifyResponse|__STATIC_CONTENT\w*)\b/,
     "$& is not provided"
   ],
   [
-    /(?<=["'])(?:cloudflare:(?!workers)\w+|@netlify\/blobs|@vercel\/(?:kv|blob|postgres|edge-config))(?=["'])/,
+    /(?<=["'])(?:cloudflare:(?!workers|workflows)\w+|@netlify\/blobs|@vercel\/(?:kv|blob|postgres|edge-config))(?=["'])/,
     "$& needs its platform's service"
   ]
 ]

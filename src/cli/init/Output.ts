@@ -1,6 +1,7 @@
 /** Turns the translations of a project's stages into the text of one `function.json`. */
 import * as Formatter from "effect/Formatter"
 import * as Manifest from "../../contract/Manifest.ts"
+import * as Declared from "../../sdk/workflow/plain/Declared.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
 import * as Notes from "./Notes.ts"
@@ -22,10 +23,12 @@ const fieldsOf = (draft: Draft): Fields => {
     : draft.isServer
     ? { static: directory }
     : { main: directory, spa }
-  const { define, jsonEnv, kv, workerd } = draft.fields
+  const { define, jsonEnv, kv, queues, workerd, workflows } = draft.fields
   const routed = {
     type,
     kv,
+    workflows,
+    queues,
     jsonEnv,
     define,
     stage,
@@ -52,7 +55,8 @@ const fieldsOf = (draft: Draft): Fields => {
     headers: Object.fromEntries(draft.headers),
     headersForFiles: routes.length > 0 && draft.headers.size > 0 && headersForFiles,
     schedule: draft.schedules,
-    jobs: isScheduled ? { attempts: draft.attempts } : undefined,
+    // The attempts of a workflow's or a queue's job cover crashes.
+    jobs: isScheduled && !Declared.hasJobs(draft.fields) ? { attempts: draft.attempts } : undefined,
     env: draft.variables.env,
     secrets: draft.variables.secrets,
     limits: isCovered ? limits : draft.limits,
@@ -68,6 +72,8 @@ const cleared: Fields = {
   redirectStatus: 301,
   routes: [],
   kv: [],
+  workflows: {},
+  queues: {},
   jsonEnv: [],
   define: {}
 }

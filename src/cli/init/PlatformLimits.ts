@@ -7,6 +7,7 @@ import * as Manifest from "../../contract/Manifest.ts"
 import { KvBindings } from "../../contract/options/KvBindings.ts"
 import { Schedules } from "../../contract/options/Schedules.ts"
 import { Secrets } from "../../contract/options/Secrets.ts"
+import * as Declared from "../../sdk/workflow/plain/Declared.ts"
 import * as Config from "./Config.ts"
 import type { Draft } from "./Draft.ts"
 
@@ -32,11 +33,14 @@ export const apply = (draft: Draft, { id, marker }: Platforms.Found): void => {
   for (const name of ["timeoutMs", "bodyBytes", "memoryMb"] as const) {
     draft.raise(marker, name, defaults[id][name] ?? 0)
   }
+  draft.raise(marker, "timeoutMs", Declared.limitsOf(draft.fields).timeoutMs ?? 0)
   if (id === "cloudflare") {
     draft.note(
       "changed",
       "function.json",
-      `"limits.timeoutMs" ends a call after 15 minutes, where a Worker has no limit`
+      `"limits.timeoutMs" ends a call after ${
+        (draft.limits.timeoutMs ?? 0) / 60_000
+      } minutes, where a Worker has no limit`
     )
   }
 }

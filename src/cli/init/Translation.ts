@@ -160,8 +160,8 @@ const choose = (directory: string, found: Found, options: Options) => {
     draft.site = site
     draft.keepsServer = keepsServer
     draft.omits = options.omits ?? draft.omits
-    const translator = workerd === undefined ? translators[platform.id] : Workerd.translate
-    translator(draft, platform.marker, platform === found[0] ? evaluated : undefined)
+    if (workerd !== undefined) Workerd.translate(draft, platform.marker, workerd)
+    else translators[platform.id](draft, platform.marker, platform === found[0] ? evaluated : undefined)
     ServerCode.report(draft, plain)
     return { platform, draft }
   }

@@ -6,6 +6,7 @@ import * as Cron from "./Cron.ts"
 import type { Draft } from "./Draft.ts"
 import { because, type Setting } from "./Setting.ts"
 import * as Wrangler from "./Wrangler.ts"
+import * as WranglerFlows from "./WranglerFlows.ts"
 import * as WranglerScripts from "./WranglerScripts.ts"
 
 /** The settings that a deploy applies. */
@@ -42,7 +43,7 @@ const addDatabase = (draft: Draft, database: Setting): void => {
   )
 }
 
-const addBindings = (draft: Draft, { own }: Wrangler.Worker): void => {
+const addBindings = (draft: Draft, { own }: Wrangler.Worker, needs: ReadonlyArray<string>): void => {
   for (const [name] of [...own.at("vars").entries(), ...own.at("define").entries()]) draft.variables.explained.add(name)
   for (const [key, setting] of own.entries().filter(([name]) => name === "assets" || !Wrangler.isPlain(name))) {
     const names = Wrangler.bindingsOf(setting.raw)
@@ -57,10 +58,10 @@ const addBindings = (draft: Draft, { own }: Wrangler.Worker): void => {
       : [...names, ...consumed]
     if (absent.length > 0) {
       const without = JSON.stringify(absent)
-      draft.drop(
-        setting,
-        `Shoal has no ${Wrangler.kindOf(key, setting)}, so a deploy needs "without": ${without} under "workerd"`
-      )
+      const problem = WranglerFlows.isFlow(key)
+        ? `${key} run only in a handler, and this Worker runs on workerd${describeNeeds(needs)}`
+        : `Shoal has no ${Wrangler.kindOf(key, setting)}`
+      draft.drop(setting, `${problem}, so a deploy needs "without": ${without} under "workerd"`)
     } else if (Wrangler.isKv(key) && names.length > 0) draft.note("changed", setting, Wrangler.kvNote)
     else if (key === "r2_buckets" && names.length > 0) draft.note("todo", setting, r2Note)
   }
@@ -79,7 +80,7 @@ const addPages = (draft: Draft, { get }: Wrangler.Worker): string | undefined =>
 }
 
 /** Sets no `workerd` field if Wrangler could not compile the project, as for a configuration from its first version. */
-export const translate = (draft: Draft, file: string): void => {
+export const translate = (draft: Draft, file: string, needs: ReadonlyArray<string>): void => {
   const worker = Wrangler.open(draft, file)
   const { get, isPages, own, root } = worker
   // A script may pass the entry file to Wrangler as an argument.
@@ -103,7 +104,7 @@ export const translate = (draft: Draft, file: string): void => {
   }
   for (const cron of get("triggers").at("crons").texts()) draft.checkCron(get("triggers"), Cron.fromSundayFirst(cron))
   Wrangler.addSecrets(draft, worker)
-  addBindings(draft, worker)
+  addBindings(draft, worker, needs)
   if (isPages) CloudflarePages.addScriptBindings(draft)
   Wrangler.addAccess(draft, worker)
   for (const each of new Set([own, root])) {

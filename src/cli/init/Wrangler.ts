@@ -14,6 +14,7 @@ import * as Config from "./Config.ts"
 import * as Cron from "./Cron.ts"
 import { type Draft, ruleFor } from "./Draft.ts"
 import { because, type Setting } from "./Setting.ts"
+import * as WranglerFlows from "./WranglerFlows.ts"
 import * as WranglerScripts from "./WranglerScripts.ts"
 import * as WranglerSecrets from "./WranglerSecrets.ts"
 
@@ -103,7 +104,7 @@ const addNamespaces = (draft: Draft, setting: Setting): void => {
   draft.note("changed", setting, kvNote)
 }
 
-const addBindings = (draft: Draft, { own }: Worker): void => {
+const addBindings = (draft: Draft, { get, own }: Worker): void => {
   for (const [key, setting] of own.entries()) {
     const names = isPlain(key) ? [] : bindingsOf(setting.raw)
     for (const name of names) draft.variables.explained.add(name)
@@ -111,7 +112,9 @@ const addBindings = (draft: Draft, { own }: Worker): void => {
     if (setting.children.length > 0 && !/^(?:env|build|placement|limits|migrations|tail_consumers)$/.test(key)) {
       setting.guard()
     }
-    if (names.length === 0) continue
+    if (key === "workflows") WranglerFlows.addWorkflows(draft, setting, get("name").text())
+    if (key === "queues") WranglerFlows.addQueues(draft, setting)
+    if (names.length === 0 || WranglerFlows.isFlow(key)) continue
     const outcome = `${names.map((name) => `env.${name}`).join(", ")} will be undefined`
     const need = Object.hasOwn(storage, key) ? storage[key] : undefined
     if (need !== undefined) draft.workerdNeeds.add(need)

@@ -10,6 +10,7 @@ import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import type { Declaration } from "../../platform/api/Schemas.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Project from "../../platform/declaration/Project.ts"
+import * as Declared from "../../sdk/workflow/plain/Declared.ts"
 import type { Target } from "./Target.ts"
 
 export interface MemberCopy extends Required<Target> {
@@ -64,7 +65,8 @@ const isolateOptions = (copy: MemberCopy, { kv, schedules, ...options }: Options
   const own = ownFields(copy)
   const declared = FunctionJson.bindingsOf(own.kv)
   const toNamespace = (to: string | true, binding: string): string | true =>
-    KvNames.isPrivate(to) || Object.hasOwn(declared, binding) || kept.kv?.[binding] === to
+    KvNames.isPrivate(to) || Declared.isImplied(binding) || Object.hasOwn(declared, binding) ||
+      kept.kv?.[binding] === to
       ? to
       : ProjectNames.qualify(copy.owner, String(to))
   const runsSchedules = !isPreview(copy) || (own.schedule ?? own.routes) !== undefined

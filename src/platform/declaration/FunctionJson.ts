@@ -12,6 +12,7 @@ import * as Schedules from "../../contract/options/Schedules.ts"
 import { isName, nameRule } from "../../contract/options/Secrets.ts"
 import * as Tasks from "../../contract/options/Tasks.ts"
 import type * as KvNames from "../../contract/protocol/KvNames.ts"
+import * as Declared from "../../sdk/workflow/plain/Declared.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
 
 /** Declares a field, the flag that overrides it, and its default. `{ text }` describes a default that varies. */
@@ -225,6 +226,46 @@ const Workerd = Schema.Struct({
   privateNetwork: field(Schema.Boolean, "Lets the Worker connect to private and loopback addresses.", undefined, false)
 })
 
+const Label = Text.check(
+  Schema.isPattern(/^[\w$][\w$.-]{0,99}$/, {
+    message: "expected up to 100 letters, digits, dots, hyphens and underscores"
+  })
+)
+const Seconds = Schema.Finite.check(Schema.isBetween({ minimum: 0, maximum: Declared.maxDelaySeconds }))
+const Workflow = Schema.Struct({
+  class: Label.annotateKey({ description: "The exported class." }),
+  name: field(Label, "The name that its instances are stored under. It lets you rename the class.", undefined, {
+    text: "the class"
+  }),
+  function: field(
+    Manifest.FunctionName,
+    "The [other function](workflows.md#bind-it-in-another-function) that runs it."
+  ),
+  store: field(
+    BindingName,
+    "A binding under `kv` to keep it in, so that it can [start in a transaction](workflows.md#start-in-a-transaction)."
+  )
+})
+const Producer = Schema.Struct({
+  queue: Label.annotateKey({ description: "The queue to send to." }),
+  function: field(Manifest.FunctionName, "The function that consumes it.", undefined, { text: "this one" }),
+  delaySeconds: field(Seconds, "The delay of a message that sets none.", undefined, 0)
+})
+const Consumer = Schema.Struct({
+  retries: field(
+    Schema.Int.check(Schema.isBetween({ minimum: 0, maximum: 100 })),
+    "Maximum retries of a message.",
+    undefined,
+    3
+  ),
+  retryDelaySeconds: field(Seconds, "The delay before a retry that sets none.", undefined, 0),
+  deadLetterQueue: field(Label, "The queue that gets a message without retries left.")
+})
+const Queues = Schema.Struct({
+  producers: field(Schema.Record(BindingName, Producer), "The bindings that send messages."),
+  consumers: field(Schema.Record(Label, Consumer), "The queues that its `queue` handler reads.")
+})
+
 /** The fields that an environment can override. */
 const Settings = Schema.Struct({
   name: field(Manifest.FunctionName, "The function's [name](deploying.md#names).", "name", { text: "from the path" }),
@@ -292,6 +333,8 @@ const Settings = Schema.Struct({
     "[Key-value bindings](kv.md): a list of private ones, or the shared namespace of each.",
     "kv"
   ),
+  workflows: field(Schema.Record(BindingName, Workflow), "[Workflows](workflows.md), by the names of their bindings."),
+  queues: field(Queues, "[Queues](queues.md) that the function sends to, or consumes."),
   domains: field(List(Domain), "The function's own [domains](domains.md).", "domain"),
   ...Direct.fields,
   schedule: field(Schema.Union([Schedule, List(Schedule)]), "Up to 10 [schedules](schedules.md#settings).", "schedule"),

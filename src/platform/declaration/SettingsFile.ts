@@ -8,6 +8,7 @@ import * as Manifest from "../../contract/Manifest.ts"
 import * as SystemError from "../../os/SystemError.ts"
 import * as JsonText from "../../os/text/JsonText.ts"
 import * as TextFile from "../../os/text/TextFile.ts"
+import * as Declared from "../../sdk/workflow/plain/Declared.ts"
 import * as Environments from "./Environments.ts"
 import * as FunctionJson from "./FunctionJson.ts"
 
@@ -171,6 +172,8 @@ export const select = (
   if (routes !== undefined && main !== undefined) {
     throw errorAt(source, at("main"), `"main" cannot be combined with "routes": add a route with the path "/*"`)
   }
+  const problem = Declared.findProblem(selection.fields, FunctionJson.bindingsOf(selection.fields.kv))
+  if (problem !== undefined) throw errorAt(source, at(problem.includes("queue") ? "queues" : "workflows"), problem)
   if (blocked === undefined) return selection
   throw errorAt(
     source,

@@ -249,7 +249,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     gauges: read,
     tracing: options.telemetry?.tracing,
     ...toStanding(known, executor, peers),
-    ownerOf: (token) => kv.ownerOf(token),
+    hasWorkflowsOf: (token, name) => kv.hasWorkflowsOf(token, name),
     isYielded: () => listeners.isYielded,
     holdUntil: http.descriptor === undefined ? undefined : clock.now() + holdMs
   })

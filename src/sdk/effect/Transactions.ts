@@ -16,6 +16,7 @@ import type {
 /** One run of a transaction's effect. */
 interface Run {
   readonly binding: string
+  readonly tx: Transaction
   readonly operations: Operations
   /** Throws `KvError`, and fails the transaction even if the effect catches it. */
   readonly refuse: (problem: string) => never
@@ -144,7 +145,7 @@ export const run = async <A, E, R>(
       refusals[0] ??= new KvError("invalid", problem)
       throw refusals[0]
     }
-    const current: Run = { binding, operations: joined(tx, refuse), refuse }
+    const current: Run = { binding, tx, operations: joined(tx, refuse), refuse }
     const runExit = Effect.runPromiseExitWith(Context.add(context, CurrentTransaction, current))
     const exit: Exit.Exit<A, E> = signal.aborted ? Exit.interrupt() : await runExit(effect, { signal })
     if (Exit.isFailure(exit)) throw new Rollback(exit)

@@ -11,6 +11,7 @@ import { Confirmed } from "./Confirmed.ts"
 import { KvError } from "./KvError.ts"
 import type * as Namespace from "./Namespace.ts"
 import * as Operations from "./Operations.ts"
+import * as TransactionOwner from "./TransactionOwner.ts"
 import { Turns } from "./Turns.ts"
 
 export interface Store {
@@ -133,7 +134,7 @@ export const make = (store: Store): Namespace.Transactional["transaction"] => {
     if (rest.some((value) => value !== undefined)) {
       Operations.invalid("a transaction takes no options. To retry it safely, have it read and write a key for its ID")
     }
-    return run(shared, body)
+    return run(shared, (tx) => body(TransactionOwner.mark(tx, transaction)))
   }
   return transaction
 }

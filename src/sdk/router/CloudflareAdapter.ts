@@ -8,8 +8,10 @@ import * as WorkerGlobals from "./WorkerGlobals.ts"
 import * as WorkerHttp from "./WorkerHttp.ts"
 import * as WorkerKv from "./WorkerKv.ts"
 
-/** The parsed values of the variables in `jsonEnv`. */
+/** The parsed values of the variables in `jsonEnv`, and the bindings of workflows and queues. */
 const typedVariables: Record<string, unknown> = {}
+
+export const addBindings = (bindings: object): void => void Object.assign(typedVariables, bindings)
 
 /** Returns the variables and bindings that a Worker can read outside a call. */
 export const workerEnv = (): object => {

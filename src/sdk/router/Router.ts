@@ -41,7 +41,13 @@ const describeExports = (module: unknown): string => {
 
 const failed: Adapter.Handler = async () => text(500, "This route's handler failed to load. See the function's logs.")
 
-const loadHandler = async (route: Route, server: Adapter.Source["server"]): Promise<Adapter.Handler> => {
+const absent: Adapter.Handler = async () => text(404, "Not Found")
+
+const loadHandler = async (
+  route: Route,
+  server: Adapter.Source["server"],
+  hasJobs = false
+): Promise<Adapter.Handler> => {
   if (route.code === undefined) return blocked
   const module = await route.code.load()
   const handler = await route.code.adapter({ server, route, module })
@@ -53,6 +59,7 @@ const loadHandler = async (route: Route, server: Adapter.Source["server"]): Prom
   const late = Adapter.methodOf(started, "fetch") &&
     await route.code.adapter({ server, route, module: { [name]: started } })
   if (late !== undefined) return late
+  if (hasJobs && route.export === undefined && route.path !== undefined) return absent
 
   const wanted = route.export === undefined ? "no such handler" : `no such handler named "${route.export}"`
   throw new Error(
@@ -62,14 +69,17 @@ const loadHandler = async (route: Route, server: Adapter.Source["server"]): Prom
 }
 
 /** Loads the modules one at a time, so that each server belongs to the module that started it. */
-const load = async (routes: ReadonlyArray<Route>, { isIndependent }: Options): Promise<ReadonlyArray<Loaded>> => {
+const load = async (
+  routes: ReadonlyArray<Route>,
+  { hasJobs, isIndependent }: Options
+): Promise<ReadonlyArray<Loaded>> => {
   const servers = new Map<string, Adapter.Source["server"]>()
   const loaded: Array<Loaded> = []
   const failures: Array<{ readonly route: Route; readonly error: unknown }> = []
   for (const route of routes) {
     const server = servers.get(route.file) ?? Servers.watch()
     if (route.code !== undefined) servers.set(route.file, server)
-    const handler = await loadHandler(route, server).catch((error: unknown) => {
+    const handler = await loadHandler(route, server, hasJobs).catch((error: unknown) => {
       failures.push({ route, error })
       if (isIndependent) return failed
       // The error itself keeps its source location.
@@ -100,6 +110,8 @@ export interface Options {
   /** Whether the other routes run when a handler fails to load. */
   readonly isIndependent: boolean
   readonly stage?: string
+  /** Whether the function runs workflows or consumes queues, so that a module needs no handler. */
+  readonly hasJobs?: boolean
 }
 
 /** Removes a REST API's stage from the start of a path, unless a route spells that segment out. */

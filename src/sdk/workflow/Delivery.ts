@@ -2,10 +2,9 @@
  * rejects, the job is retried. */
 import { KvError } from "../kv/KvError.ts"
 import * as Execution from "./Execution.ts"
-import type { Executions } from "./Executions.ts"
+import { type Executions, hasStarted } from "./Executions.ts"
 import type { Verdict } from "./Journal.ts"
 import { Abandoned, Ledger, requireLock } from "./Ledger.ts"
-import * as Messages from "./Messages.ts"
 import { LimitError } from "./Records.ts"
 import { maxWaitMs, type Reservation } from "./Reservations.ts"
 import * as Rewind from "./Rewind.ts"
@@ -14,7 +13,8 @@ type Stored = Execution.Execution | undefined
 
 export interface Job {
   readonly executions: Executions
-  readonly body: string
+  /** Undefined if the job's body is malformed. */
+  readonly message: Execution.Message | undefined
   readonly id: string
   /** When its call times out, in Unix milliseconds. */
   readonly deadline: number
@@ -138,7 +138,9 @@ const findReserved = async (
 /** Applies the job's event, and takes the lock if it is free. */
 const claim = async ({ executions, lock, message }: Attempt): Promise<Stored> => {
   const { event } = message
-  if (event._tag === "Resume" || event._tag === "Retry") await Rewind.apply(executions, message)
+  if (event._tag === "Resume" || event._tag === "Retry" || event._tag === "Terminate") {
+    await Rewind.apply(executions, message)
+  }
   try {
     return await executions.update(message, async (old, tx) => {
       const next = await executions.apply(old, event, tx)
@@ -152,8 +154,7 @@ const claim = async ({ executions, lock, message }: Attempt): Promise<Stored> =>
 }
 
 export const handle = async (job: Job): Promise<void> => {
-  const { deadline, executions } = job
-  const message = Messages.decode(job.body)
+  const { deadline, executions, message } = job
   if (message === undefined) return console.error("dropped a workflow job that is malformed")
   const { event, namespace = executions.namespace } = message
   if (namespace !== (executions.namespace ?? namespace)) {
@@ -177,6 +178,13 @@ export const handle = async (job: Job): Promise<void> => {
   while (execution !== undefined && execution.lock?.token === lock.token) execution = await advance(own, execution)
 
   reservation?.concluded.resolve(execution)
+  // The transaction that starts it may still commit.
+  if (event._tag === "Adopt" && !hasStarted(execution) && startedAt < event.until) {
+    await executions.enqueue(
+      message,
+      startedAt + Math.max(Execution.adoptionMs / 100, startedAt - event.until + Execution.adoptionMs)
+    )
+  }
   if (execution === undefined) return
   await handOver(own, execution)
 

@@ -14,7 +14,7 @@ export type Outcome = { readonly value?: unknown } | { readonly reasons: Readonl
 /** - `unstarted`: a signal has arrived before the start.
  * - `running`: it has a job that is running, queued or waiting for a retry.
  * - `waiting`: it needs a signal, a timer or a child's result.
- * - `suspended`: it has failed under `SuspendOnFailure`, and needs `resume`. */
+ * - `suspended`: it is paused, or has failed under `SuspendOnFailure`, and needs `resume`. */
 export const openStates = ["running", "suspended", "waiting", "unstarted"] as const
 export const finalStates = ["failed", "cancelled", "succeeded"] as const
 
@@ -54,6 +54,8 @@ export interface Alarm {
 export interface Execution {
   readonly format: number
   readonly incarnation: string
+  /** Set for a class's workflow, as opposed to Effect's. Neither engine can continue the other's. */
+  readonly api?: "plain" | undefined
   readonly state: State
   readonly startedAt: number
   /** When it entered its state. */
@@ -78,6 +80,8 @@ export interface Execution {
   /** With `safe`, a run that needs no further step still completes. */
   readonly interrupt?: "safe" | "unsafe" | undefined
   readonly interruptedAt?: number | undefined
+  /** It becomes `suspended` once its running steps have finished. */
+  readonly isPaused?: true | undefined
   readonly lock?: Lock | undefined
   /** Why the last run was abandoned. It quotes no data. */
   readonly problem?: string | undefined
@@ -98,15 +102,34 @@ export interface End {
   readonly isDefect?: true | undefined
 }
 
+export interface Start extends Pick<Execution, "api"> {
+  readonly payload: string
+  /** Tells its sender whether this start has created the execution. */
+  readonly incarnation?: string | undefined
+}
+
 export type Event =
   /** See `Reservations`. */
-  | { readonly _tag: "Start"; readonly payload: string; readonly reservation?: string | undefined }
-  /** With `incarnation`, it is a child's result, and reaches no other. */
-  | { readonly _tag: "Signal"; readonly name: string; readonly outcome: Outcome; readonly incarnation?: string }
+  | Start & { readonly _tag: "Start"; readonly reservation?: string | undefined }
+  /** Runs an execution that a transaction starts. If that has not committed by `until`, it writes the key `fence`, which
+   * the transaction has read. No commit can then leave an execution without a job. */
+  | { readonly _tag: "Adopt"; readonly fence: string; readonly until: number }
+  /** With `incarnation`, it reaches no other. It is then a child's result, unless it `isEvent`. */
+  | {
+    readonly _tag: "Signal"
+    readonly name: string
+    readonly outcome: Outcome
+    readonly incarnation?: string
+    readonly isEvent?: true
+  }
+  /** Applies only to the execution that has had this many `resumes`, so a late job cannot undo a later call. */
+  | { readonly _tag: "Pause"; readonly incarnation: string; readonly resumes: number; readonly isPaused: boolean }
+  /** Ends it without its compensations, and optionally replaces it with a new one that has this payload. */
+  | { readonly _tag: "Terminate"; readonly incarnation: string; readonly restartsWith?: string | undefined }
   | { readonly _tag: "Interrupt"; readonly mode: "safe" | "unsafe"; readonly incarnation: string }
   | { readonly _tag: "Resume" }
-  /** Reopens the execution if it is still the failed one that had this many runs. */
-  | { readonly _tag: "Retry"; readonly incarnation: string; readonly runs: number }
+  /** Reopens the execution if it is still the failed one that had this many runs. `from` is a step's ID. */
+  | { readonly _tag: "Retry"; readonly incarnation: string; readonly runs: number; readonly from?: string }
   | { readonly _tag: "Alarm"; readonly at: number }
   /** Continues a run that has used up its time. */
   | { readonly _tag: "Continue" }
@@ -132,6 +155,8 @@ export type Pause =
   }
   | { readonly _tag: "Suspended"; readonly cause: Outcome | undefined }
 
+/** How long the job of a start waits for its transaction. */
+export const adoptionMs = 5000
 export const retentionMs = 7 * 86_400_000
 export const maxParents = 100
 /** The limit on the JSON of an execution's entries, which a run holds in memory. */
@@ -183,7 +208,13 @@ export const signal = (self: Execution, bytes: number, now: number): Execution =
 export const resume = (self: Execution, now: number): Execution =>
   self.state === "unstarted" || self.end !== undefined
     ? self
-    : { ...enter(self, "running", now), resumes: self.resumes + 1 }
+    : { ...enter(self, "running", now), resumes: self.resumes + 1, isPaused: undefined }
+
+export const pause = (self: Execution, now: number): Execution => {
+  if (self.state === "unstarted" || self.end !== undefined || self.isPaused === true) return self
+  const paused = { ...self, resumes: self.resumes + 1, isPaused: true } as const
+  return self.state === "running" ? paused : { ...enter(paused, "suspended", now), alarm: undefined }
+}
 
 export const interrupt = (self: Execution, mode: "safe" | "unsafe", now: number): Execution => {
   const isNew = self.interrupt !== mode && self.interrupt !== "unsafe"
@@ -261,7 +292,8 @@ export const end = (self: Execution, result: Outcome, text: string | undefined):
     ...self,
     end: { state, text, isDefect: isDefect ? true : undefined },
     attempts: 0,
-    payload: state === "failed" ? self.payload : undefined,
+    payload: state === "failed" || self.api === "plain" ? self.payload : undefined,
+    isPaused: undefined,
     lock: undefined,
     problem: undefined,
     alarm: undefined

@@ -6,6 +6,7 @@ import * as WorkflowJob from "../../contract/protocol/WorkflowJob.ts"
 import type { Cancel, Enqueue, EnqueueOptions } from "../Handler.ts"
 import { KvError } from "../kv/KvError.ts"
 import type { Transaction, Transactional } from "../kv/Namespace.ts"
+import { isOwnedBy } from "../kv/TransactionOwner.ts"
 import * as Execution from "./Execution.ts"
 import * as History from "./History.ts"
 import { checkSize, LimitError, type Loaded, maxWrites, Records, retainedSeconds } from "./Records.ts"
@@ -30,6 +31,8 @@ export interface Options {
 
 export interface Started {
   readonly execution: Stored
+  /** Whether this call has started it. */
+  readonly isNew: boolean
   /** Set if its job may run in this instance. See `Reservation`. */
   readonly concluded?: Promise<Stored> | undefined
 }
@@ -38,6 +41,10 @@ const maxDelayMs = 30 * 86_400_000
 /** Each step reads the record, so it keeps only small values. */
 const maxInlinePayload = 2048
 const maxInlineEnding = 6000
+/** Most transactions have committed by then. */
+const commitMs = 10
+/** Outlasts any transaction. */
+const fenceSeconds = 86_400
 
 export const checkAddress = ({ id, workflow }: Execution.Address): void => {
   if (isValidName(workflow) && isValidName(id)) return
@@ -58,9 +65,14 @@ export const isSame = (current: Stored, known: Execution.Execution): current is 
   current?.incarnation === known.incarnation && current.runs === known.runs && current.state === known.state &&
   current.end?.state === known.end?.state
 
-const hasStarted = (execution: Stored): boolean => execution !== undefined && execution.state !== "unstarted"
+const makeIncarnation = (): string => crypto.randomUUID().replaceAll("-", "")
 
-const isResultOfChild = ({ incarnation }: Signal): boolean => incarnation !== undefined
+export const hasStarted = (
+  execution: Stored
+): execution is Execution.Execution & { readonly state: Exclude<Execution.State, "unstarted"> } =>
+  execution !== undefined && execution.state !== "unstarted"
+
+const isResultOfChild = ({ incarnation, isEvent }: Signal): boolean => incarnation !== undefined && isEvent !== true
 
 const findRefusal = (
   { end, signalBytes = 0, signals, state }: Execution.Execution,
@@ -115,8 +127,11 @@ export class Executions extends Records {
 
   async apply(old: Stored, event: Execution.Event, tx: Transaction): Promise<Stored> {
     const now = this.now()
-    if (event._tag === "Start") return this.#start(old, event.payload, tx)
+    if (event._tag === "Start") return this.begin(old, event, tx)
     if (event._tag === "Signal") return this.#signal(old, event, tx)
+    if (event._tag === "Adopt" && !hasStarted(old) && now >= event.until) {
+      tx.put(this.keys.fence(event.fence), "", { expirationTtl: fenceSeconds })
+    }
     if (old === undefined) return undefined
 
     switch (event._tag) {
@@ -124,23 +139,30 @@ export class Executions extends Records {
         return event.incarnation === old.incarnation ? Execution.interrupt(old, event.mode, now) : old
       case "Resume":
         return Execution.resume(old, now)
+      case "Pause": {
+        const isDue = event.incarnation === old.incarnation && event.resumes === old.resumes
+        return isDue ? (event.isPaused ? Execution.pause : Execution.resume)(old, now) : old
+      }
       case "Alarm":
         return Execution.ring(old, event.at, now)
       case "Recover":
         return Execution.recover(old)
+      case "Adopt":
+      case "Terminate":
       case "Retry":
       case "Continue":
         return old
     }
   }
 
-  #create(): Execution.Execution {
-    return Execution.create(crypto.randomUUID().replaceAll("-", ""), this.now())
+  #create(incarnation = makeIncarnation()): Execution.Execution {
+    return Execution.create(incarnation, this.now())
   }
 
-  #start(old: Stored, payload: string, tx: Transaction): Execution.Execution {
-    const execution = old ?? this.#create()
-    if (execution.state !== "unstarted") return execution
+  /** Applies a start. Without `old`, it replaces any execution. */
+  begin(old: Stored, { api, incarnation, payload }: Execution.Start, tx: Transaction): Execution.Execution {
+    if (hasStarted(old)) return old
+    const execution = { ...old ?? this.#create(incarnation), api }
     if (payload.length <= maxInlinePayload) return Execution.start(execution, payload, this.now())
 
     const outcome = { value: JSON.parse(payload) }
@@ -154,7 +176,7 @@ export class Executions extends Records {
     if (isForAnother || old?.end !== undefined) return old
 
     const execution = old ?? this.#create()
-    const entry: History.Entry = { kind: "signal", name, at: this.now(), outcome }
+    const entry: History.Entry = { kind: "signal", name, at: this.now(), outcome, number: execution.signals + 1 }
     if (await this.hasEntry(tx, execution.incarnation, History.idOf(entry))) return old
 
     // A parent must get some result, or it would wait forever.
@@ -188,22 +210,28 @@ export class Executions extends Records {
   }
 
   /** Starts an execution unless it has started already. A `parent` will get its result as a signal. */
-  async start(address: Execution.Address, payload: string, parent?: Execution.Reference): Promise<Started> {
+  async start(
+    address: Execution.Address,
+    payload: string,
+    { api, parent }: Pick<Execution.Start, "api"> & { readonly parent?: Execution.Reference | undefined } = {}
+  ): Promise<Started> {
+    const event = { _tag: "Start", payload, api, incarnation: makeIncarnation() } as const
     checkAddress(address)
-    checkEvent({ _tag: "Start", payload })
+    checkEvent(event)
     const join = (old: Stored, tx: Transaction): Execution.Execution => {
-      const started = this.#start(old, payload, tx)
+      const started = this.begin(old, event, tx)
       return parent === undefined ? started : attach(started, parent)
     }
 
     const known = await this.readResult(address)
     if (hasStarted(known)) {
-      return { execution: parent === undefined || known?.end !== undefined ? known : await this.update(address, join) }
+      const execution = parent === undefined || known.end !== undefined ? known : await this.update(address, join)
+      return { execution, isNew: false }
     }
 
     const reservation = this.reservations.open()
     try {
-      const job = await this.enqueue({ ...address, event: { _tag: "Start", payload, reservation: reservation?.token } })
+      const job = await this.enqueue({ ...address, event: { ...event, reservation: reservation?.token } })
       const execution = await this.update(address, (old, tx) => {
         const started = join(old, tx)
         if (reservation === undefined || hasStarted(old)) return started
@@ -211,10 +239,38 @@ export class Executions extends Records {
       })
       const isReserved = reservation !== undefined && execution?.lock?.token === reservation.token
       reservation?.stored.resolve(isReserved)
-      return { execution, concluded: isReserved ? reservation.concluded.promise : undefined }
+      const isNew = execution?.incarnation === (known ?? event).incarnation
+      return { execution, isNew, concluded: isReserved ? reservation.concluded.promise : undefined }
     } finally {
       reservation?.stored.resolve(false)
     }
+  }
+
+  /** Starts an execution if `tx` commits, and returns whether it is new. The job comes first, as always. */
+  async startIn(
+    tx: Transaction,
+    { address, ...start }: Execution.Start & { readonly address: Execution.Address }
+  ): Promise<boolean> {
+    checkAddress(address)
+    checkEvent({ _tag: "Start", ...start })
+    if (!isOwnedBy(tx, this.kv)) {
+      throw new KvError(
+        "invalid",
+        `a workflow can start only in a transaction of its "store": set that in function.json`
+      )
+    }
+
+    let isNew = false
+    await this.updateIn(tx, address, async (old) => {
+      isNew = !hasStarted(old)
+      if (!isNew) return old
+      const fence = crypto.randomUUID()
+      await tx.get(this.keys.fence(fence))
+      const event = { _tag: "Adopt", fence, until: this.now() + Execution.adoptionMs } as const
+      await this.enqueue({ ...address, event }, this.now() + commitMs)
+      return this.begin(old, start, tx)
+    })
+    return isNew
   }
 
   /** Does nothing for an execution that has not started, or has ended. */
@@ -236,7 +292,8 @@ export class Executions extends Records {
       readonly isComplete: boolean
     }
   ): Execution.Execution {
-    const text = JSON.stringify({ result, ...History.toTimeline(loaded.entries) } satisfies History.Ending)
+    const payload = old.api === "plain" && old.payload === undefined ? this.findPayload(old, loaded) : undefined
+    const text = JSON.stringify({ result, payload, ...History.toTimeline(loaded.entries) } satisfies History.Ending)
     const isInline = text.length <= maxInlineEnding
     const ended = Execution.end(old, result, isInline ? text : undefined)
     const isSmall = old.parents.length === 0 && loaded.keys.length <= maxWrites
@@ -294,9 +351,9 @@ export class Executions extends Records {
   }
 
   /** Ends an execution as cancelled, without running its compensations. */
-  async terminate(address: Execution.Address): Promise<void> {
+  async terminate(address: Execution.Address, incarnation?: string): Promise<void> {
     const known = await this.read(address)
-    if (known === undefined) return
+    if (known === undefined || known.incarnation !== (incarnation ?? known.incarnation)) return
     if (known.state === "unstarted") return void await this.discard(address, known)
 
     const loaded = await this.load(known.incarnation)
@@ -305,6 +362,6 @@ export class Executions extends Records {
       if (old?.incarnation !== known.incarnation || old.end !== undefined) return old
       return this.end(Execution.resume(old, this.now()), tx, { result, loaded, isComplete: false })
     })
-    if (ended !== undefined) await this.close(address, ended)
+    if (ended?.incarnation === known.incarnation) await this.close(address, ended)
   }
 }

@@ -53,7 +53,7 @@ export interface Entry extends Name {
   readonly retryAt?: number | undefined
   /** The name of the signal that has ended a wait. */
   readonly signal?: string | undefined
-  /** The number of compensations up to this one. */
+  /** The number of compensations, or of signals, up to this one. */
   readonly number?: number | undefined
   /** The child to interrupt along with this execution. */
   readonly linked?: Address | undefined
@@ -68,6 +68,8 @@ export interface Step extends Pick<Entry, "at" | "attempt" | "callId" | "name" |
 /** The result and timeline that are retained for a finished execution. */
 export interface Ending {
   readonly result: Outcome
+  /** A plain workflow's large payload, for a restart. */
+  readonly payload?: string | undefined
   readonly steps: ReadonlyArray<Step>
   /** The number of earlier steps. */
   readonly omitted: number
@@ -94,6 +96,9 @@ export const hasFailed = ({ outcome }: Entry): boolean => outcome !== undefined 
 export const byPosition = (a: Entry, b: Entry): number => (a.position ?? 0) - (b.position ?? 0)
 
 export const nameOfChild = ({ id, workflow }: Address): string => `${workflow}/${id}`
+
+/** Names the note that an attempt has begun. Only one that may be stopping its instance has it. */
+export const markOf = (step: Name): Name => ({ kind: "timeout", name: `begun ${idOf(step)}` })
 
 /** Numbers the steps of one body or activity that have the same name. */
 export class Counter {
@@ -123,7 +128,7 @@ export const describeError = (outcome: Outcome | undefined): string | undefined 
 export const abridge = (name: string): string => name.slice(0, maxNameLength).toWellFormed()
 
 /** Lists the latest entries in order. A child's step ends with its result. */
-export const toTimeline = (entries: Entries): Omit<Ending, "result"> => {
+export const toTimeline = (entries: Entries): Pick<Ending, "omitted" | "steps"> => {
   const isShown = (entry: Entry): entry is Entry & Pick<Step, "kind"> =>
     shownKinds.includes(entry.kind) && !(entry.kind === "signal" && entries.has(idOf({ ...entry, kind: "child" })))
   const shown = [...entries.values()].filter(isShown)

@@ -93,6 +93,8 @@ export class Journal {
   /** How far the execution's own time is behind. */
   #lagMs: number
   #undos = 0
+  /** Resolves once the entries that steps wait for have been stored. */
+  #saved: PromiseWithResolvers<void> | undefined
   #hasProgressed = false
   #isWatching = false
 
@@ -147,6 +149,21 @@ export class Journal {
     this.wake()
   }
 
+  /** Resolves once a note has been stored. */
+  store(note?: History.Entry): Promise<void> {
+    if (note !== undefined) this.ledger.add(note)
+    if (!this.ledger.hasUnsaved) return Promise.resolve()
+    this.#saved ??= Promise.withResolvers()
+    this.wake()
+    return this.#saved.promise
+  }
+
+  /** Records that a step has a compensation, for a body that knows so before the step begins. */
+  addUndo(step: History.Name): Promise<void> {
+    this.#requests.addUndo(step, this.now())
+    return this.store()
+  }
+
   /** The body has interrupted a step or a wait. */
   withdraw(request: Request): void {
     const isUnfinished = this.#requests.remove(request) && this.ledger.find(request.name) === undefined
@@ -156,7 +173,8 @@ export class Journal {
 
   /** The body has failed. `Body.unwind` follows, with this failure or an earlier one. */
   fail(failure: Execution.Outcome, isUrgent = false): void {
-    if (this.#phase._tag === "running") this.#phase = { _tag: "failing", failure, isUrgent }
+    if (this.#phase._tag !== "running") return
+    this.#phase = { _tag: "failing", failure, isUrgent }
     this.wake()
   }
 
@@ -209,7 +227,7 @@ export class Journal {
     const next = this.#requests.findNext()
     const mayCatchUp = work !== undefined && this.#requests.isStalled && this.now() < this.#yieldAt
     if (next !== undefined && (!mayCatchUp || next[0].within !== undefined)) return this.#handOver(...next)
-    if (ledger.hasUnsavedOutcome) return this.#save()
+    if (ledger.hasUnsavedOutcome || this.#saved !== undefined) return this.#save()
     if (mayCatchUp && (work === "external" || next !== undefined)) return this.#yieldAt
 
     const open = [...this.#requests.open.values()]
@@ -217,6 +235,9 @@ export class Journal {
       return ledger.loadSignals().then(() => again)
     }
 
+    if (ledger.current.isPaused === true && this.#phase._tag !== "over") {
+      this.stop({ _tag: "Suspended", cause: undefined })
+    }
     if (ledger.current.interrupt === "unsafe") this.fail(cancelled, true)
     if (ledger.loaded.bytes > Execution.maxHistoryBytes + reserveBytes) this.fail(historyIsFull, true)
     if (this.#phase._tag === "failing" && this.#phase.isUrgent) return this.#unwind(this.#phase.failure)
@@ -235,6 +256,9 @@ export class Journal {
 
   async #save(): Promise<Next> {
     this.#requests.append(await this.ledger.save())
+    if (this.ledger.hasUnsaved) return again
+    this.#saved?.resolve()
+    this.#saved = undefined
     return again
   }
 

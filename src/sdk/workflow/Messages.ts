@@ -18,6 +18,9 @@ const checks: Readonly<Record<Event["_tag"], (fields: Fields) => boolean>> = {
   Signal: ({ name, outcome }) => isText(name) && isOutcome(outcome),
   Interrupt: ({ incarnation, mode }) => isText(incarnation) && (mode === "safe" || mode === "unsafe"),
   Retry: ({ incarnation, runs }) => isText(incarnation) && Number.isInteger(runs),
+  Adopt: ({ fence, until }) => isText(fence) && Number.isFinite(until),
+  Pause: ({ incarnation, resumes }) => isText(incarnation) && Number.isInteger(resumes),
+  Terminate: ({ incarnation, restartsWith = "" }) => isText(incarnation) && isText(restartsWith),
   Alarm: ({ at }) => Number.isFinite(at),
   Resume: () => true,
   Continue: () => true,
@@ -28,7 +31,9 @@ const checks: Readonly<Record<Event["_tag"], (fields: Fields) => boolean>> = {
 export const decode = (text: string): Message | undefined => {
   try {
     const message: Message = JSON.parse(text)
-    if (!Object.hasOwn(checks, message.event._tag) || !checks[message.event._tag](message.event)) return undefined
+    if (!Object.hasOwn(checks, message.event._tag) || !checks[message.event._tag]({ ...message.event })) {
+      return undefined
+    }
     checkAddress(message)
     checkEvent(message.event)
     return message

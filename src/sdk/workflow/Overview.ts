@@ -32,7 +32,7 @@ export interface Page {
   readonly cursor: string | undefined
 }
 
-export interface Detail extends Listed, Omit<History.Ending, "result"> {
+export interface Detail extends Listed, Pick<History.Ending, "omitted" | "steps"> {
   /** The first few deferreds, timers and children that it waits for. */
   readonly awaits: ReadonlyArray<string>
   readonly isInterrupted: boolean

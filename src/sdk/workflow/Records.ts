@@ -7,6 +7,7 @@ import * as History from "./History.ts"
 import { summarize, WorkflowKeys } from "./WorkflowKeys.ts"
 
 type Stored = Execution.Execution | undefined
+type Change = (old: Stored, tx: Transaction) => Stored | Promise<Stored>
 
 export interface Loaded {
   readonly entries: Map<string, History.Entry>
@@ -102,15 +103,18 @@ export class Records {
    * a record while a run has its lock, so with `hasLock`, the first attempt reuses the instance's last commit. */
   update(
     address: Execution.Address,
-    change: (old: Stored, tx: Transaction) => Stored | Promise<Stored>,
+    change: Change,
     { hasLock = false } = {}
   ): Promise<Stored> {
-    return this.kv.transaction(async (tx) => {
-      const old = parse(await tx.get<"text">(this.keys.execution(address), { cacheTtl: hasLock ? reuseSeconds : 0 }))
-      const next = await change(old, tx)
-      if (next !== old) this.#replace(tx, address, { old, next })
-      return next
-    })
+    return this.kv.transaction((tx) => this.updateIn(tx, address, change, hasLock ? reuseSeconds : 0))
+  }
+
+  /** Like `update`, as a part of a transaction. */
+  async updateIn(tx: Transaction, address: Execution.Address, change: Change, cacheTtl = 0): Promise<Stored> {
+    const old = parse(await tx.get<"text">(this.keys.execution(address), { cacheTtl }))
+    const next = await change(old, tx)
+    if (next !== old) this.#replace(tx, address, { old, next })
+    return next
   }
 
   #replace(tx: Transaction, address: Execution.Address, { next, old }: Record<"next" | "old", Stored>): void {
@@ -191,10 +195,16 @@ export class Records {
     putParts(tx, this.keys.end(incarnation), text, expires ? retainedSeconds : undefined)
   }
 
-  /** Returns the payload's JSON. An execution that has ended has one only if it has failed. */
+  /** Returns the payload's JSON. */
   findPayload({ payload }: Execution.Execution, { entries }: Loaded): string | undefined {
     const outcome = entries.get(History.idOf({ kind: "payload", name: "" }))?.outcome
     return payload ?? (outcome !== undefined && "value" in outcome ? JSON.stringify(outcome.value) : undefined)
+  }
+
+  /** An Effect workflow keeps its payload after its end only if it has failed. */
+  async readPayload(execution: Execution.Execution): Promise<string | undefined> {
+    return execution.payload ?? (await this.readEnding(execution))?.payload ??
+      this.findPayload(execution, await this.load(execution.incarnation))
   }
 
   async readEnding({ end, incarnation }: Execution.Execution): Promise<History.Ending | undefined> {

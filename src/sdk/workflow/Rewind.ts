@@ -1,4 +1,4 @@
-/** Gives a failed step new attempts, when an operator resumes or retries its execution. No result is ever deleted. */
+/** Takes an execution back: gives its failed step new attempts, or restarts it. Only a restart deletes a result. */
 import * as Execution from "./Execution.ts"
 import { type Executions, isSame } from "./Executions.ts"
 import * as History from "./History.ts"
@@ -50,7 +50,8 @@ const attemptsOf = (failed: Entry, entries: History.Entries, ordered: ReadonlyAr
   const parents = new Set(own.map((entry) => History.idOf({ ...entry, retries: 0 })))
   const inner = ordered.filter((entry) => parents.has(entry.parent ?? "") && History.hasFailed(entry))
   const waits = ordered.filter((entry) => first !== undefined && isAfter(entry, first) && isBackoff(entry))
-  return [...waits, ...inner, ...own]
+  const marks = own.flatMap((entry) => entries.get(History.idOf(History.markOf(entry))) ?? [])
+  return [...marks, ...waits, ...inner, ...own]
 }
 
 /** Finds the last deadline that has interrupted a step. */
@@ -109,24 +110,46 @@ const remove = async (
   }
 }
 
-/** Plans for an execution that is suspended or has failed. */
-export const planFor = async (executions: Executions, known: Execution.Execution): Promise<Plan> => {
+/** Deletes a step and all that followed it. */
+const planFrom = (entries: History.Entries, id: string): Plan => {
+  const ordered = [...entries.values()].filter(({ count }) => count !== undefined).sort(History.byPosition)
+  const step = entries.get(id)
+  if (step === undefined) return { stale: [], obstacle: "it has not recorded that step" }
+
+  const first = entries.get(History.idOf({ ...step, kind: "timer" })) ?? step
+  const obstacle = ordered.some(({ kind }) => kind === "undo") ? "its compensations have run" : undefined
+  return { stale: ordered.filter((entry) => !isAfter(first, entry)).reverse(), obstacle }
+}
+
+/** Plans for an execution that is suspended or has failed. By default, it continues from the step that has failed. */
+export const planFor = async (executions: Executions, known: Execution.Execution, from?: string): Promise<Plan> => {
   const { entries } = await executions.load(known.incarnation)
+  if (from !== undefined) return planFrom(entries, from)
   return plan(entries, (await executions.readEnding(known))?.result ?? known.cause)
 }
 
-/** Applies a `Resume` of a suspended execution, or a `Retry`. It is safe to repeat. */
+/** Applies a `Resume` of a suspended execution, a `Retry` or a `Terminate`. It is safe to repeat. */
 export const apply = async (executions: Executions, message: Execution.Message): Promise<void> => {
   const { event } = message
+  if (event._tag === "Terminate") {
+    const { incarnation, restartsWith: payload } = event
+    await executions.terminate(message, incarnation)
+    if (payload === undefined) return
+    return void await executions.update(
+      message,
+      (old, tx) => old?.incarnation === incarnation ? executions.begin(undefined, { payload, api: old.api }, tx) : old
+    )
+  }
+
   const known = await executions.read(message)
-  if (event._tag === "Resume" && known?.state === "suspended") {
+  if (event._tag === "Resume" && known?.state === "suspended" && known.isPaused !== true) {
     const { stale } = await planFor(executions, known)
     return remove(executions, { message, known, stale }, (old) => Execution.resume(old, executions.now()))
   }
   if (event._tag !== "Retry" || known?.state !== "failed") return
   if (known.incarnation !== event.incarnation || known.runs !== event.runs) return
 
-  const { stale } = await planFor(executions, known)
+  const { stale } = await planFor(executions, known, event.from)
   await executions.rewrite(message, known, undefined)
   await remove(executions, { message, known, stale }, (old) => Execution.reopen(old, executions.now()))
 }

@@ -8,6 +8,7 @@
  * | `end/INCARNATION/PART` | An `Ending` that is too large for its record |
  * | `index/STATE/WORKFLOW/ORDER/ID` | Empty, with a `Summary` as its metadata |
  * | `count/STATE/WORKFLOW` | The number of executions. A final state counts expired ones too. |
+ * | `fence/ID` | Empty. It stops a transaction whose start has lost its job. |
  * | `handlers` | The workflows of recent versions | */
 import * as Execution from "./Execution.ts"
 
@@ -76,6 +77,10 @@ export class WorkflowKeys {
 
   end(incarnation: string): string {
     return `${this.#root}end/${incarnation}/`
+  }
+
+  fence(id: string): string {
+    return `${this.#root}fence/${id}`
   }
 
   indexes(state: Execution.State, workflow: string): string {

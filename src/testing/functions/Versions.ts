@@ -17,6 +17,9 @@ import * as SettingsFile from "../../platform/declaration/SettingsFile.ts"
 import type * as JobPolicy from "../../platform/jobs/JobPolicy.ts"
 import * as ScheduleCheck from "../../platform/jobs/schedule/ScheduleCheck.ts"
 import * as StoredVersions from "../../platform/stored/Versions.ts"
+import * as Router from "../../sdk/router/RouterMain.ts"
+import * as Declared from "../../sdk/workflow/plain/Declared.ts"
+import * as Flows from "../../sdk/workflow/plain/PlainMain.ts"
 import * as Build from "./bundle/Build.ts"
 import { type Realm, unsupported } from "./bundle/Realm.ts"
 import type { Options, Source } from "./Records.ts"
@@ -70,6 +73,23 @@ const importMember = async ({ directory, path, settings }: Members.Member, optio
   return { module, path: entry }
 }
 
+/** Puts a function with workflows or queues behind a router, as a deploy does. */
+const withFlows = async (settings: FunctionJson.Decoded, load: () => Promise<Code>): Promise<Code> => {
+  if (!Declared.isUsed(settings)) return load()
+  const flows = Flows.prepare(settings)
+  const { module, ...code } = await load()
+  const adapter = settings.type === "node" ? Router.node : Router.fetch
+  const route = {
+    label: "the handler",
+    path: "/*",
+    methods: undefined,
+    file: code.path ?? "its module",
+    code: { adapter, load: async () => module }
+  }
+  const router = await Router.make([route], { isIndependent: false, hasJobs: Declared.hasJobs(settings) })
+  return { ...code, module: { default: await flows.wrap(router, [Promise.resolve(module)]) } }
+}
+
 const runnable = (schedules: ReadonlyArray<Schedules.Schedule> = []): ReadonlyArray<Schedules.Schedule> => {
   Result.getOrThrowWith(ScheduleCheck.parseAll(schedules), (problem) => new Error(problem))
   return schedules.filter(({ command }) => command === undefined)
@@ -88,13 +108,15 @@ const schedulesOf = ({ schedule = [], timezone }: FunctionJson.Decoded): Readonl
 
 const describe = (name: string, settings: FunctionJson.Decoded, options: Options): Omit<Version, "isLazy" | "load"> => {
   const { connections, env, graceMs, jobs, keepPrefix, kv, limits, singleInstance, startupMs, transactions } = settings
+  const problem = Declared.findProblem(settings, FunctionJson.bindingsOf(kv))
+  if (problem !== undefined) throw new Error(`${name}: ${problem}`)
   return {
     name: Schema.decodeSync(Manifest.FunctionName)(name),
     env: { ...env, ...options.env },
     secrets: Members.secretVariables(settings),
-    limits: limitsOf(limits),
+    limits: limitsOf({ ...Declared.limitsOf(settings), ...limits }),
     options: {
-      kv: FunctionJson.bindingsOf(kv),
+      kv: { ...FunctionJson.bindingsOf(kv), ...Declared.bindingsOf(settings, (other) => other ?? name) },
       ...transactions !== undefined && { transactions },
       schedules: schedulesOf(settings),
       connections: {
@@ -137,7 +159,7 @@ export const of = (source: Source, options: Options): ReadonlyArray<Version> => 
       if (handler === undefined) throw new Error(`${name} has no "handler": pass { ${name}: { handler } }`)
       const file = { file: `the definition of ${name}`, text: JSON.stringify(fields) }
       const { base } = SettingsFile.decode(file, SettingsFile.parse(file), false)
-      return { ...describe(name, base, options), isLazy: false, load: () => codeOf(handler) }
+      return { ...describe(name, base, options), isLazy: false, load: () => withFlows(base, () => codeOf(handler)) }
     })
   }
 
@@ -147,7 +169,11 @@ export const of = (source: Source, options: Options): ReadonlyArray<Version> => 
   return members.map((member) => {
     const handler = handlers.get(member.name)
     const load = () => handler === undefined ? importMember(member, options) : codeOf(handler)
-    return { ...describe(member.name, member.settings, options), isLazy: members.length > 1, load }
+    return {
+      ...describe(member.name, member.settings, options),
+      isLazy: members.length > 1,
+      load: () => withFlows(member.settings, load)
+    }
   })
 }
 

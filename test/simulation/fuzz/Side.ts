@@ -144,7 +144,7 @@ export class Side {
       self: "n1",
       bootId: 1,
       bound: new Set(),
-      ownerOf: () => undefined,
+      hasWorkflowsOf: () => false,
       isMixed: () => false,
       dispatcher: this.#dispatcher,
       values,

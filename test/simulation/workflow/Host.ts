@@ -131,7 +131,7 @@ export class Host {
     }
   }
 
-  readonly kv = {
+  readonly #store = {
     get: async (key: string | ReadonlyArray<string>) =>
       typeof key === "string"
         ? this.#values.get(key) ?? null
@@ -146,7 +146,9 @@ export class Host {
       const commit = () => this.#commit(body)
       return this.#lastCommit = this.#lastCommit.then(commit, commit)
     }
-  } as unknown as Transactional
+  }
+  /** It has only the methods that an engine uses. */
+  readonly kv: Transactional = Object.create(this.#store)
 
   readonly [Symbol.asyncDispose] = async (): Promise<void> => this.#restores.forEach((restore) => restore())
 }

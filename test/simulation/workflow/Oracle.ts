@@ -33,6 +33,7 @@ export const run = ({ body, inputs }: Program): Observed | undefined => {
   const ended: Array<string> = []
   const signals = new Map<string, Deferred.Deferred<string>>()
   const signalOf = (name: string) => signals.getOrInsertComputed(name, () => Deferred.makeUnsafe())
+  const timeOf = (name: string) => inputs.find((input) => input.name === name)?.at ?? Infinity
   const delay = (ms: number) => Effect.callback<void>((resume) => void world.after(ms, () => resume(Effect.void)))
   const sleep = (ms: number) => Effect.andThen(Effect.sync(() => deadlines.push(world.now + ms)), delay(ms))
 
@@ -81,7 +82,9 @@ export const run = ({ body, inputs }: Program): Observed | undefined => {
         Effect.suspend(() => {
           const signal = signalOf(name)
           if (Deferred.isDoneUnsafe(signal)) arrived.push(world.now)
-          return Deferred.await(signal)
+          // Once its steps have ended, a cancelled body takes only the signals that came before the cancellation.
+          const isTooLate = state.isCancelling && state.running === 0 && timeOf(name) > timeOf("cancel")
+          return isTooLate ? Effect.never : Deferred.await(signal)
         }),
       child: (node, path) =>
         Effect.flatMap(begin, () => {

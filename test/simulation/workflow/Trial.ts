@@ -123,14 +123,13 @@ const startOnHost: Api["start"] = async (program, effects) => {
     const [response] = await runtime.runPromise(Effect.provideService(handled, Functions.Call, call), { signal })
     if (response?.status !== 204) throw new Error("the job failed")
   }
-  return {
-    ...host,
-    send: (name) => host.succeeds(runtime.runPromise(inputOf(name))),
+  return Object.assign(host, {
+    send: (name: string) => host.succeeds(runtime.runPromise(inputOf(name))),
     result: () => {
       host.failStep(Infinity)
       return runtime.runPromise(Effect.map(statusOf(Main), String))
     }
-  }
+  })
 }
 
 const startAsFunction: Api["start"] = async (program, effects) => {

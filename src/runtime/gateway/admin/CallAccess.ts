@@ -3,7 +3,7 @@
  *
  * | Caller                                    | Jobs and versions | Workflow events |
  * |-------------------------------------------|-------------------|-----------------|
- * | An instance, on the local listener        | Any function's    | Only its own    |
+ * | An instance, on the local listener        | Any function's    | Those it binds  |
  * | An access token                           | Those it deploys  | No              |
  * | A cluster, local or dashboard token       | Any function's    | Any function's  | */
 import * as Grant from "../../../contract/protocol/Grant.ts"
@@ -18,15 +18,15 @@ type Client = Exchange.Exchange<Exchange.ResponseSink>
 
 export interface Options {
   readonly access: AdminAccess
-  /** Returns the function whose running instance has this key-value token. */
-  readonly ownerOf: (token: string) => string | undefined
+  /** Whether the running instance with this key-value token is of the function, or binds its workflows. */
+  readonly hasWorkflowsOf: (token: string, name: string) => boolean
   /** Whether the cluster is in an upgrade from 0.11.0 that is not final. */
   readonly isMixed: () => boolean
 }
 
 const isRestricted = ({ isAsync, ref }: Match): boolean => isAsync === true || Target.isVersion(ref)
 
-const foreignEvent = "only its own function and the admin API can send a workflow's events; enqueue one of its jobs"
+const foreignEvent = "only a function that runs or binds a workflow, and the admin API, can send its events"
 
 export class CallAccess {
   readonly #options: Options
@@ -39,7 +39,7 @@ export class CallAccess {
   admit(exchange: Client, target: Match): boolean {
     if (!isRestricted(target)) return true
 
-    const { access, isMixed, ownerOf } = this.#options
+    const { access, hasWorkflowsOf, isMixed } = this.#options
     const { connection, request } = exchange
     // The instances of 0.11.0 call the HTTP listener, which this node shares with theirs while that one drains.
     if (connection?.mayBePredecessor === true && isMixed()) return true
@@ -50,7 +50,8 @@ export class CallAccess {
       return false
     }
     if (connection?.isLocal === true) {
-      return !isEvent || ownerOf(String(request.headers[Target.tokenHeader])) === target.name || refuse(foreignEvent)
+      return !isEvent || hasWorkflowsOf(String(request.headers[Target.tokenHeader]), target.name) ||
+        refuse(foreignEvent)
     }
 
     const action = target.isAsync ? "enqueueing or cancelling a job" : "calling a version by its ID"

@@ -29,9 +29,9 @@ export class KvAccess {
     throw new Executor.StartError({ reason: "capacity", message })
   }
 
-  /** Returns the function whose instance was issued this token. */
-  ownerOf(token: string): string | undefined {
-    return this.#opened?.ownerOf(token)
+  /** Whether the instance that was issued this token is of the function, or binds its workflows. */
+  hasWorkflowsOf(token: string, name: string): boolean {
+    return this.#opened?.hasWorkflowsOf(token, name) === true
   }
 
   async close(): Promise<void> {

@@ -83,6 +83,10 @@ export class KvSession {
     return Operations.parseAwait(fields, this.#namespaceOf(fields))
   }
 
+  binds(namespace: string): boolean {
+    return this.#options.namespaces.values().some((each) => each === namespace)
+  }
+
   #namespaceOf(fields: Operations.Fields): string {
     const { namespaces } = this.#options
     const namespace = namespaces.get(fields["namespace"])

@@ -22,13 +22,16 @@ import * as WorkflowJob from "../../../contract/protocol/WorkflowJob.ts"
 import { Call } from "../../effect/Call.ts"
 import * as Defaults from "../../effect/Defaults.ts"
 import { Platform } from "../../effect/Platform.ts"
+import { CurrentTransaction } from "../../effect/Transactions.ts"
 import * as Triggers from "../../effect/Triggers.ts"
 import { KvError } from "../../kv/KvError.ts"
+import { isOwnedBy } from "../../kv/TransactionOwner.ts"
 import * as Delivery from "../Delivery.ts"
 import type * as Execution from "../Execution.ts"
 import { checkAddress, Executions } from "../Executions.ts"
 import { inMemoryMs, watchAfterMs } from "../Journal.ts"
 import { Abandoned } from "../Ledger.ts"
+import * as Messages from "../Messages.ts"
 import { LimitError, parse } from "../Records.ts"
 import { isValidName } from "../WorkflowKeys.ts"
 import * as Outcomes from "./Outcomes.ts"
@@ -129,6 +132,14 @@ const execute = /* @__PURE__ */ Effect.fnUntraced(function*(
   const encoded = yield* Effect.orDie(Schema.encodeEffect(Outcomes.codecsOf(workflow).payload)(options.payload))
   const payload = JSON.stringify(encoded)
   const { detached, discard, parent } = options
+  const transaction = yield* CurrentTransaction
+  if (transaction !== undefined) {
+    if (!discard) transaction.refuse("a transaction cannot wait for a workflow: pass { discard: true }")
+    if (!isOwnedBy(transaction.tx, executions.kv)) {
+      transaction.refuse(`a transaction on ${transaction.binding} can start only the workflows of that binding`)
+    }
+    return yield* Effect.as(attempt(() => executions.startIn(transaction.tx, { address, payload })), undefined)
+  }
   if (parent !== undefined) {
     const child = { workflow, address, payload, isAwaited: !discard, isDetached: detached === true }
     return yield* withRun((run) => Steps.runChild(run, child))
@@ -200,7 +211,7 @@ const layerDelivery = (executions: Executions, handlers: Handlers): Layer.Layer<
   Triggers.layer(
     Triggers.jobKey(WorkflowJob.name),
     Effect.fnUntraced(function*(request) {
-      const body = yield* Effect.orDie(request.text)
+      const message = Messages.decode(yield* Effect.orDie(request.text))
       const { callId: id, deadline } = yield* Call
       const context = yield* Effect.context()
       const replay: Delivery.Job["replay"] = (ledger) => {
@@ -211,7 +222,7 @@ const layerDelivery = (executions: Executions, handlers: Handlers): Layer.Layer<
           `the live version has no handler for ${workflow}: deploy one with its toLayer(), or cancel with --force`
         )
       }
-      yield* Effect.promise((signal) => Delivery.handle({ executions, body, id, deadline, signal, replay }))
+      yield* Effect.promise((signal) => Delivery.handle({ executions, message, id, deadline, signal, replay }))
       return HttpServerResponse.empty({ headers: { [WorkflowJob.handledHeader]: "1" } })
     })
   )

@@ -14,7 +14,7 @@ import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import type * as Execution from "../Execution.ts"
 import * as History from "../History.ts"
 import { cancelled, type Verdict } from "../Journal.ts"
-import type { Ledger } from "../Ledger.ts"
+import { Abandoned, type Ledger } from "../Ledger.ts"
 import * as Internals from "./Internals.ts"
 import * as Outcomes from "./Outcomes.ts"
 import { CurrentFrame, Run } from "./Run.ts"
@@ -98,6 +98,9 @@ const report = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, exit: AnyEx
 export const run = async (handler: Handler, ledger: Ledger, context: Context.Context<never>): Promise<Verdict> => {
   const { workflow } = handler
   const { address, began, executions } = ledger.options
+  if (began.api === "plain") {
+    throw new Abandoned("a class began it: give the Effect workflow another name, and restore that class")
+  }
   const instance = WorkflowInstance.initial(workflow, address.id)
   const scheduler = Context.get(context, Scheduler)
   const real = Context.make(Clock.Clock, Context.get(context, Clock.Clock)).pipe(

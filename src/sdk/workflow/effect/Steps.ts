@@ -206,7 +206,9 @@ export const runChild = /* @__PURE__ */ Effect.fnUntraced(function*(
   const { address: own, began: { incarnation }, executions } = run.journal.ledger.options
   const name = History.nameOfChild(address)
   const start = async (): Promise<Done> => {
-    const { execution } = await executions.start(address, payload, isAwaited ? { ...own, incarnation } : undefined)
+    const { execution } = await executions.start(address, payload, {
+      parent: isAwaited ? { ...own, incarnation } : undefined
+    })
     const ending = isAwaited && execution !== undefined ? await executions.readEnding(execution) : undefined
     if (ending !== undefined) {
       const event = { _tag: "Signal", name, outcome: ending.result, incarnation } as const
