@@ -111,7 +111,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   "watch": { fails: "A node's reports do not arrive." },
   "workflows": {
     fails:
-      "An execution has [failed with a defect](../functions/workflows.md#when-an-activity-fails) or is [stuck](../functions/workflows.md#stuck-executions), or the live version lacks its workflow.",
+      "An execution has [failed with a defect](../functions/workflows.md#when-a-step-fails) or is [stuck](../functions/workflows.md#stuck-executions), or the live version lacks its workflow.",
     warns: "An execution is suspended, or the store cannot be read."
   }
 }

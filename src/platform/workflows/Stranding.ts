@@ -182,6 +182,6 @@ export const checkHandlers = Effect.fnUntraced(function*(live: Manifest, next: M
   const workflows = abridge(stranded.map(({ workflow }) => workflow), 5)
   yield* refuse(stranded, {
     cause: `the version does not run ${workflows} in the namespace ${owner.namespace}`,
-    remedy: "Keep each toLayer(), and the binding of Functions.layerWorkflows,"
+    remedy: "Keep each workflow's name and store,"
   })
 })

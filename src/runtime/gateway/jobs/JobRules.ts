@@ -83,7 +83,7 @@ const toWorkflowOutcome = (attempt: Attempt, head: Head): JobLink.Outcome => {
   if (head.status < 300 && headerOf(head, WorkflowJob.handledHeader) !== undefined) return { _tag: "Done" }
 
   const isMissing = head.failure === undefined || head.status === 501
-  const message = isMissing ? "the live version has no Functions.layerWorkflows" : head.failure
+  const message = isMissing ? "the live version runs no workflows" : head.failure
   return JobPolicy.onWorkflowFailure(attempt, message)
 }
 
