@@ -28,7 +28,7 @@ export interface Declared {
   } | undefined
 }
 
-const bindingPrefix = "SHOAL_WORKFLOWS"
+const bindingPrefix = "__WORKFLOWS"
 
 /** A step is sure of half of its call's timeout, and may take ten minutes by default. */
 export const timeoutMs: number = 21 * 60_000
