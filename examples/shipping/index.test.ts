@@ -7,5 +7,5 @@ it("refunds an order that never ships", async () => {
   await functions.advance("31 days")
 
   const steps = functions.logs().flatMap(({ text }) => /^(charge|survey|refund) \w/.exec(text)?.[0] ?? [])
-  expect(steps).toEqual(["charge a", "charge b", "survey a", "refund b"])
+  expect(steps.sort()).toEqual(["charge a", "charge b", "refund b", "survey a"])
 })

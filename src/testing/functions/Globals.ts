@@ -144,6 +144,11 @@ const overrideAll = (): ReadonlyArray<Restore> => [
   ...overrideDate(),
   ...overrideTimer("Timeout"),
   ...overrideTimer("Interval"),
+  override(
+    globalThis,
+    "setImmediate",
+    ({ timeline }, values) => Reflect.apply(timeline.setImmediate, timeline, values)
+  ),
   override(AbortSignal, "timeout", (ambient, [delay]) => {
     const controller = new AbortController()
     const abort = (): void =>

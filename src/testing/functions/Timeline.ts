@@ -83,9 +83,13 @@ export class Timeline {
   }
 
   /** Like `setImmediate`, and time waits for it. */
-  readonly soon = (task: () => void): Release => {
+  setImmediate(...values: Parameters<typeof setImmediate>): NodeJS.Immediate {
     this.#events++
-    const immediate = setImmediate(task)
+    return setImmediate(...values)
+  }
+
+  readonly soon = (task: () => void): Release => {
+    const immediate = this.setImmediate(task)
     return () => clearImmediate(immediate)
   }
 

@@ -9,7 +9,9 @@ import * as Sessions from "../fixtures/Sessions.ts"
 
 it.each([
   [{}, "Kv.Transactional"],
-  [{ transactions: false }, "Kv.Binding"]
+  [{ transactions: false }, "Kv.Binding"],
+  [{ kv: [], workflows: { DATA: { class: "Order" } } }, "Workflows.Workflow"],
+  [{ kv: [], queues: { producers: { DATA: { queue: "mail", function: "mailer" } } } }, "Workflows.Queue"]
 ])("types the binding of a function with %j as %s", async (settings, type) => {
   const path = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-types-"))
   try {

@@ -1,9 +1,10 @@
 /** Compares generated workflows with the same code without replays. Each also runs with a fault at each of its writes, and
  * with a crash in each of its activities.
  *
- * Usage: npm run sim -- workflow [--seeds 1000] [--from 1] [--no-faults] [--api effect-fast|effect] */
+ * Usage: npm run sim -- workflow [--seeds 1000] [--from 1] [--no-faults] [--api effect-fast|effect|plain] */
 import process from "node:process"
 import { parseArgs } from "node:util"
+import * as Plain from "./Plain.ts"
 import * as Trial from "./Trial.ts"
 
 const { values } = parseArgs({
@@ -19,7 +20,7 @@ const { values } = parseArgs({
 // Many activities fail, and their stack traces are costly.
 Error.stackTraceLimit = 0
 
-const api = Trial.apis.find(({ name }) => name === values.api)
+const api = [...Trial.apis, Plain.api].find(({ name }) => name === values.api)
 if (api === undefined) throw new Error(`unknown API: ${values.api}`)
 
 let failed = 0

@@ -182,6 +182,7 @@ export const run = async (body: Body, ledger: Ledger): Promise<Verdict> => {
 
   const finish = async (outcome: Execution.Outcome, error?: unknown): Promise<void> => {
     if (journal.isEnding) return
+    self.hasReturned = true
     self.arrive("end")
     if (journal.isClosed) return
     if ("reasons" in outcome) {

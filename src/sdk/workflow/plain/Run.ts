@@ -22,6 +22,8 @@ const latePrefix = ".late "
 
 export class Run {
   readonly journal: Journal
+  /** Whether the body's promise has settled. */
+  hasReturned = false
   /** The body's own open requests. */
   readonly #open = new Set<Request>()
   /** How late each request came in an earlier run, by its ID. */
@@ -50,7 +52,7 @@ export class Run {
     this.#promptPasses = Math.max(0, this.#promptPasses - 1)
     if (this.#promptPasses > 0) return "computing"
     if (this.#hasEnded) return undefined
-    if (this.#open.size === 0) return "external"
+    if (this.#open.size === 0) return this.hasReturned ? undefined : "external"
 
     const patienceMs = this.#expected.values().reduce((most, ms) => Math.max(most, 2 * ms + inMemoryMs), 0)
     const leftMs = this.#resumedAt + patienceMs - this.journal.now()
