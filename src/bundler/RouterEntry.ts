@@ -178,7 +178,7 @@ const entryCode = (
   })
   const uses = (...types: ReadonlyArray<Routing.HandlerType>): boolean =>
     routes.some(({ type }) => types.includes(type))
-  // A Worker needs no patches to Node.js.
+  // A Worker needs no patches to the classes of Node.js.
   const isWorker = routes.every(({ type }) => type === "cloudflare")
   const isServiceWorker = routes.some(hasServiceWorker)
   const location = `new URL("./${Publication.directory}/", import.meta.url)`
@@ -196,7 +196,7 @@ const entryCode = (
     !uses("cloudflare") && routes.some(isEdgeFunction) && "Router.prepareEdge()",
     uses("netlify") && "Router.prepareNetlify()",
     !isWorker && routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
-    !isWorker && "Router.intercept()",
+    isWorker ? "Router.restoreExports()" : "Router.intercept()",
     `const pages = ${pages && `Router.pages({ ...${JSON.stringify(pages)}, directory: ${location} })`}`,
     hasFlows
       ? `export default await flows.wrap(${router}, [${modules.join(", ")}], ${

@@ -6,6 +6,7 @@ import type * as Manifest from "../../contract/Manifest.ts"
 import type { Options } from "../../contract/options/Options.ts"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
 import { abridge, pluralize } from "../../os/text/Phrase.ts"
+import * as Declared from "../../sdk/workflow/plain/Declared.ts"
 import * as Table from "../output/Table.ts"
 import { type Bundled, Session } from "../Session.ts"
 import * as StartupReport from "./StartupReport.ts"
@@ -53,7 +54,7 @@ export const runtime = (name: string, { command, options, plan = {}, reason, run
   const lines = [
     `${name} runs as a ${kind} because ${reason}`,
     ...typeof command === "string" ? [`command: ${command}`] : [],
-    ...Object.entries(options.kv ?? {}).map(([name, to]) =>
+    ...Object.entries(options.kv ?? {}).filter(([name]) => !Declared.isImplied(name)).map(([name, to]) =>
       `kv: ${name} (${KvNames.isPrivate(to) ? "private" : `shared as ${to}`})`
     ),
     ...plan.environment === undefined ? [] : [`Wrangler environment: ${plan.environment}`],

@@ -29,7 +29,7 @@ export const addQueues = (draft: Draft, setting: Setting): void => {
         return []
       }
       each.at("type").is("worker")
-      each.ignore(because.runtime, "max_batch_size max_batch_timeout")
+      each.ignore("each batch has one message", "max_batch_size max_batch_timeout")
       const [retries, retryDelaySeconds] = ["max_retries", "retry_delay"].map((key) => numberOf(each.at(key)))
       return [[each.at("queue").text() ?? "", {
         retries,

@@ -41,8 +41,13 @@ const addMissing = (owner: object, fields: object): void => {
   for (const [name, value] of Object.entries(fields)) if (!(name in owner)) Reflect.set(owner, name, value)
 }
 
-export const restore = (): void => {
-  restoreHeadersField()
+/** Cloudflare's Node.js modules have these too. */
+export const restoreExports = (): void => {
   addMissing(process.getBuiltinModule("node:buffer"), { SlowBuffer })
   addMissing(process.getBuiltinModule("node:util"), typeChecks)
+}
+
+export const restore = (): void => {
+  restoreHeadersField()
+  restoreExports()
 }

@@ -147,7 +147,7 @@ const overrideAll = (): ReadonlyArray<Restore> => [
   override(
     globalThis,
     "setImmediate",
-    ({ timeline }, values) => Reflect.apply(timeline.setImmediate, timeline, values)
+    ({ timeline }, values) => Reflect.apply(timeline.setImmediate, undefined, values)
   ),
   override(AbortSignal, "timeout", (ambient, [delay]) => {
     const controller = new AbortController()

@@ -83,7 +83,7 @@ export class Timeline {
   }
 
   /** Like `setImmediate`, and time waits for it. */
-  setImmediate(...values: Parameters<typeof setImmediate>): NodeJS.Immediate {
+  readonly setImmediate = (...values: Parameters<typeof setImmediate>): NodeJS.Immediate => {
     this.#events++
     return setImmediate(...values)
   }

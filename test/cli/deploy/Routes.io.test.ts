@@ -341,6 +341,14 @@ describe("A project with routes", () => {
     assert.strictEqual(await app.text("/"), "200 true")
   })
 
+  it("loads them in a Worker too", async () => {
+    const app = await start({ type: "cloudflare" }, {
+      "index.js": `const { SlowBuffer } = require("buffer")
+      module.exports = { fetch: () => new Response(typeof SlowBuffer.prototype) }`
+    })
+    assert.strictEqual(await app.text("/"), "200 object")
+  })
+
   it("names the route whose module fails to load", async () => {
     const started = start({ routes: [{ path: "/a", file: "a.js" }] }, { "a.js": `throw new Error("no key")` })
     assert.include(await Projects.failure(started), "no key")

@@ -1,5 +1,5 @@
 import { describe, expect, it } from "@effect/vitest"
-import { NonRetryableError, type WorkflowStep } from "../../../src/sdk/workflow/plain/index.ts"
+import { NonRetryableError, type WorkflowRollback, type WorkflowStep } from "../../../src/sdk/workflow/plain/index.ts"
 import { pause, start } from "./PlainWorld.ts"
 
 const minute = 60_000
@@ -10,7 +10,7 @@ describe("a plain workflow", () => {
   it("runs each step once, and keeps its values through a restart", async () => {
     const made = { date: new Date(5), map: new Map([[1, 2n]]), bytes: new Uint8Array([7]), gap: undefined }
     await using world = await start(async (step, { mark, payload }) => {
-      const value = await step.do("make", () => (mark("make"), made))
+      const value = await step.do("make", () => mark("make", made))
       await step.sleep("wait", "30 days")
       return { value, payload }
     })
@@ -37,10 +37,10 @@ describe("a plain workflow", () => {
 
   it("does not retry a NonRetryableError, or a result that it cannot store", async () => {
     await using world = await start(async (step, { mark }) => {
-      const refusal = await step.do("refuse", () => (mark("refuse"), Promise.reject(new NonRetryableError("no"))))
+      const refusal = await step.do("refuse", () => mark("refuse", Promise.reject(new NonRetryableError("no"))))
         .catch((error) => error)
       mark(`caught ${refusal instanceof NonRetryableError}`)
-      await step.do("symbol", () => (mark("symbol"), Symbol("no")))
+      await step.do("symbol", () => mark("symbol", Symbol("no")))
     })
     await world.create()
     await world.advance("1 hour")
@@ -51,7 +51,7 @@ describe("a plain workflow", () => {
   it("gives a step ten minutes, wherever in its job it begins", async () => {
     await using world = await start(async (step, { mark }) => {
       for (const ms of [5 * minute, 5 * minute, 10 * minute - 1000, 10 * minute - 1000]) {
-        await step.do("long", once, () => (mark("long"), pause(ms)))
+        await step.do("long", once, () => mark("long", pause(ms)))
       }
     })
     await world.create()
@@ -95,7 +95,7 @@ describe("a plain workflow", () => {
 
   it("counts the attempts of a step that stops its instance", async () => {
     await using world = await start((step, { mark }) =>
-      step.do("crash", { retries: { limit: 2, delay: 0 } }, () => (mark("crash"), pause(5 * minute)))
+      step.do("crash", { retries: { limit: 2, delay: 0 } }, () => mark("crash", pause(5 * minute)))
     )
     await world.create()
     for (let seconds = 0, seen = 0; seconds < 3600 && seen < 10; seconds += 10) {
@@ -111,7 +111,7 @@ describe("a plain workflow", () => {
     await using world = await start((step, { mark }) =>
       Promise.race([
         step.sleep("long", "1 day"),
-        pause(20_000).then(() => step.do("late", () => (mark("late"), "late")))
+        pause(20_000).then(() => step.do("late", () => mark("late", "late")))
       ])
     )
     await world.create()
@@ -121,7 +121,9 @@ describe("a plain workflow", () => {
 
   it("runs rollbacks in reverse, including that of the step that failed", async () => {
     await using world = await start(async (step, { mark }) => {
-      const undo = { rollback: ({ error, output, stepName }: any) => mark(`${stepName} ${output} ${error.message}`) }
+      const undo: WorkflowRollback<unknown> = {
+        rollback: ({ error, output, stepName }) => mark(`${stepName} ${JSON.stringify(output)} ${error.message}`)
+      }
       await step.do("a", () => 1, undo)
       await step.sleep("replay", "1 day")
       await step.do("b", once, failing("boom"), undo)
@@ -133,7 +135,7 @@ describe("a plain workflow", () => {
 
   it("lets a step use steps", async () => {
     await using world = await start((step, { mark }) =>
-      step.do("outer", async () => await step.do("inner", () => (mark("inner"), 1)) + await step.do("inner", () => 2))
+      step.do("outer", async () => await step.do("inner", () => mark("inner", 1)) + await step.do("inner", () => 2))
     )
     await world.create()
     await world.advance(minute)

@@ -11,7 +11,7 @@ export interface Env {
 
 export type Body = (
   step: Workflows.WorkflowStep,
-  context: Workflows.WorkflowEvent & { readonly mark: (text: string) => void }
+  context: Workflows.WorkflowEvent & { readonly mark: <A = void>(text: string, result?: A) => A }
 ) => Promise<unknown>
 
 export const pause = (ms: number) => new Promise<void>((resolve) => setTimeout(resolve, ms))
@@ -19,9 +19,13 @@ export const pause = (ms: number) => new Promise<void>((resolve) => setTimeout(r
 export const start = async (body: Body, declared: { readonly store?: string } = {}, settings: object = {}) => {
   const marks: Array<string> = []
   const calls: Array<(env: Env) => Promise<unknown>> = []
+  const mark = <A>(text: string, result?: A): A => {
+    marks.push(text)
+    return result as A
+  }
   class Flow extends Workflows.WorkflowEntrypoint {
     run(event: Workflows.WorkflowEvent, step: Workflows.WorkflowStep) {
-      return body(step, { ...event, mark: (text) => void marks.push(text) })
+      return body(step, { ...event, mark })
     }
   }
   const fetch = async (_: Request, env: Env) => Response.json(await calls.shift()?.(env).then(() => true, () => false))

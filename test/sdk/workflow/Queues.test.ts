@@ -54,7 +54,7 @@ describe("a queue", () => {
   })
 
   it("keeps an acknowledgment if the handler then throws", async () => {
-    await using world = await start((queue) => queue.send(1), (message) => (message.ack(), fail()))
+    await using world = await start((queue) => queue.send(1), (message) => Promise.try(() => message.ack()).then(fail))
     expect(world.seen).toEqual(["mail 1 at 0"])
   })
 

@@ -8,7 +8,7 @@ const Orders = KvNamespace.counters("FLOWS")
 const handlers = (recorder: Recorder) => Order.toLayer(() => Effect.as(recorder.act("ship"), "shipped"))
 
 /** The call's context has the platform. */
-const inTransaction = (binding: string, effect: Effect.Effect<unknown, unknown, any>): Effect.Effect<unknown> =>
+const inTransaction = <A, E, R>(binding: string, effect: Effect.Effect<A, E, R>): Effect.Effect<unknown> =>
   Effect.matchCause(KvNamespace.transaction(binding, effect), {
     onSuccess: () => "stored",
     onFailure: Cause.pretty
@@ -34,7 +34,9 @@ describe.runIf(isSupported)("a start in a transaction", () => {
     }
   })
 
-  it.each([
+  it.each<
+    [string, string, Effect.Effect<unknown, string | KvNamespace.NamespaceError, Effect.Services<typeof place>>, string]
+  >([
     ["a failure", "FLOWS", Effect.andThen(place, Effect.fail("no stock")), "no stock"],
     ["a wait for the result", "FLOWS", Order.execute({ id: "a" }), "discard: true"],
     ["another binding", "OTHER", Order.execute({ id: "a" }, { discard: true }), "only the workflows of that binding"]

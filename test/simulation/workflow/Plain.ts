@@ -158,7 +158,9 @@ const startAsFunction: Api["start"] = async ({ body }, effects) => {
         ? "interrupted"
         : status === "errored"
         ? `failed: ${error?.message}`
-        : String(output ?? status)
+        : typeof output === "string"
+        ? output
+        : status
     }
   }
 }

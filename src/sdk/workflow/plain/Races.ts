@@ -40,7 +40,6 @@ export const follow = <A>(promise: Promise<A>, interest: Interest = makeInterest
     wasRead = !isChaining
     return Promise
   }
-  // oxlint-disable-next-line unicorn/no-thenable -- it replaces the promise's own method
   const then = (onValue?: (value: A) => unknown, onError?: (error: unknown) => unknown): Promise<unknown> => {
     const inner = makeInterest()
     if (wasRead) interest.listeners++
@@ -55,5 +54,6 @@ export const follow = <A>(promise: Promise<A>, interest: Interest = makeInterest
     isChaining = false
     return follow(next, inner)
   }
+  // oxlint-disable-next-line unicorn/no-thenable -- it replaces the promise's own method
   return Object.defineProperties(promise, { constructor: { get }, then: { value: then } })
 }
