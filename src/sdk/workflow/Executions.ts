@@ -67,6 +67,8 @@ export const isSame = (current: Stored, known: Execution.Execution): current is 
 
 const makeIncarnation = (): string => crypto.randomUUID().replaceAll("-", "")
 
+const lastStarts = /* @__PURE__ */ new WeakMap<Transaction, Promise<unknown>>()
+
 export const hasStarted = (
   execution: Stored
 ): execution is Execution.Execution & { readonly state: Exclude<Execution.State, "unstarted"> } =>
@@ -261,7 +263,7 @@ export class Executions extends Records {
     }
 
     let isNew = false
-    await this.updateIn(tx, address, async (old) => {
+    const update = () => this.updateIn(tx, address, async (old) => {
       isNew = !hasStarted(old)
       if (!isNew) return old
       const fence = crypto.randomUUID()
@@ -270,6 +272,10 @@ export class Executions extends Records {
       await this.enqueue({ ...address, event }, this.now() + commitMs)
       return this.begin(old, start, tx)
     })
+    // Concurrent starts in one transaction would overwrite each other's counts.
+    const turn = Promise.resolve(lastStarts.get(tx)).then(update, update)
+    lastStarts.set(tx, turn)
+    await turn
     return isNew
   }
 

@@ -342,10 +342,13 @@ describe("A project with routes", () => {
   })
 
   it("loads them in a Worker too", async () => {
-    const app = await start({ type: "cloudflare" }, {
-      "index.js": `const { SlowBuffer } = require("buffer")
+    const app = await start(
+      { type: "cloudflare" },
+      {
+        "index.js": `const { SlowBuffer } = require("buffer")
       module.exports = { fetch: () => new Response(typeof SlowBuffer.prototype) }`
-    })
+      }
+    )
     assert.strictEqual(await app.text("/"), "200 object")
   })
 

@@ -8,7 +8,13 @@ const failing = (message: string) => () => Promise.reject(new RangeError(message
 
 describe("a plain workflow", () => {
   it("runs each step once, and keeps its values through a restart", async () => {
-    const made = { date: new Date(5), map: new Map([[1, 2n]]), bytes: new Uint8Array([7]), gap: undefined }
+    const made = {
+      date: new Date(5),
+      map: new Map([[1, 2n]]),
+      bytes: new Uint8Array([7]),
+      gap: undefined,
+      error: new RangeError("no", { cause: 1 })
+    }
     await using world = await start(async (step, { mark, payload }) => {
       const value = await step.do("make", () => mark("make", made))
       await step.sleep("wait", "30 days")
@@ -24,6 +30,16 @@ describe("a plain workflow", () => {
       output: { value: made, payload: { since: new Date(7) } }
     })
     expect(world.marks).toEqual(["make"])
+  })
+
+  it("stores only a Buffer's own bytes", async () => {
+    await using world = await start(async (step) => {
+      const { buffer } = await step.do("read", () => Buffer.from("secret hi").subarray(7))
+      return Buffer.from(buffer).toString()
+    })
+    await world.create()
+    await world.advance(minute)
+    expect((await world.status()).output).toBe("hi")
   })
 
   it("retries a step five times with a doubling delay, and then fails with its error", async () => {
@@ -246,6 +262,23 @@ describe("a workflow's binding", () => {
     await world.advance("1 day")
     expect([world.marks, world.jobs().filter(({ state }) => state !== "succeeded")]).toEqual([[], []])
   })
+
+  it.each([[true, ["a", "b"]], [false, []]])(
+    "starts a batch in a transaction that commits: %s",
+    async (commits, started) => {
+      await using world = await start((step, { instanceId, mark }) => step.do("ship", () => mark(instanceId)), {
+        store: "DB"
+      })
+      await world.call((env) =>
+        env.DB.transaction(async (tx) => {
+          await env.FLOW.createBatch([{ id: "a" }, { id: "b" }, { id: "a" }], tx)
+          if (!commits) throw new Error("no stock")
+        }).catch(() => {})
+      )
+      await world.advance("1 day")
+      expect(world.marks.sort()).toEqual(started)
+    }
+  )
 
   it("works in another function", async () => {
     await using world = await start(async (step) => (await step.waitForEvent("next", { type: "n" })).payload)

@@ -70,6 +70,16 @@ describe("a queue", () => {
     expect(world.jobs().at(-1)).toMatchObject({ state: "dead" })
   })
 
+  it("refuses dead-letter queues that form a circle", async () => {
+    const consumers = { mail: { deadLetterQueue: "dead" }, dead: { deadLetterQueue: "mail" } }
+    await expect(start((queue) => queue.send(1), fail, consumers)).rejects.toThrow("return to it")
+  })
+
+  it("refuses a transaction", async () => {
+    await using world = await start((queue) => queue.send(1, Object.create({ put: fail })), () => {})
+    expect([world.answer, world.seen]).toEqual([expect.stringContaining("cannot join a transaction"), []])
+  })
+
   it("sends nothing of a batch with an invalid message", async () => {
     await using world = await start((queue) => queue.sendBatch([{ body: 1 }, { body: 2, delaySeconds: -1 }]), () => {})
     expect([world.answer, world.seen]).toEqual([expect.stringContaining("delaySeconds must be"), []])

@@ -10,7 +10,7 @@ import * as Values from "./Values.ts"
 import type { InstanceStatus, Workflow, WorkflowInstance, WorkflowInstanceCreateOptions } from "./Workflows.ts"
 
 const maxBatch = 100
-const idPattern = /^\w[\w-]{0,99}$/
+const isId = (id: unknown): boolean => typeof id === "string" && /^\w[\w-]{0,99}$/.test(id)
 /** It only helps Cloudflare to place an instance. */
 const createOptions = ["id", "params", "locationHint"]
 
@@ -37,7 +37,7 @@ class Instance implements WorkflowInstance {
   }
 
   async find(): Promise<Execution.Execution> {
-    const execution = idPattern.test(this.id) ? await this.#executions.readResult(this.#address) : undefined
+    const execution = isId(this.id) ? await this.#executions.readResult(this.#address) : undefined
     if (execution !== undefined && execution.state !== "unstarted") return execution
     throw new Error(`instance.not_found: the workflow ${this.#address.workflow} has no instance with this ID`)
   }
@@ -125,9 +125,9 @@ export const make = (executions: Executions, workflow: string, check: () => Prom
     const { id = crypto.randomUUID(), params = {} } = options
     const unknown = Object.keys(options).find((key) => !createOptions.includes(key))
     if (unknown !== undefined) {
-      throw new TypeError(`create() has no option "${unknown}". Pass the workflow's input as "params"`)
+      throw new TypeError(`create() has no option "${unknown}": expected "id", and "params" for the input`)
     }
-    if (typeof id !== "string" || !idPattern.test(id)) {
+    if (!isId(id)) {
       throw new TypeError("instance.invalid_id: an ID has up to 100 letters, digits, hyphens and underscores")
     }
     return { address: { workflow, id }, payload: Values.encode("a workflow's params", params) }
@@ -137,7 +137,7 @@ export const make = (executions: Executions, workflow: string, check: () => Prom
     tx?: Transaction
   ): Promise<Instance | undefined> => {
     await check()
-    const isNew = tx === undefined
+    const isNew = typeof tx !== "object"
       ? (await executions.start(address, payload, { api: "plain" })).isNew
       : await executions.startIn(tx, { address, payload, api: "plain" })
     return isNew ? new Instance(executions, address) : undefined
@@ -150,11 +150,11 @@ export const make = (executions: Executions, workflow: string, check: () => Prom
       if (instance !== undefined) return instance
       throw new Error(`instance.already_exists: the workflow ${workflow} has an instance ${prepared.address.id}`)
     },
-    createBatch: async (batch) => {
+    createBatch: async (batch, tx) => {
       if (!Array.isArray(batch) || batch.length > maxBatch) {
         throw new TypeError(`createBatch() takes a list of up to ${maxBatch}`)
       }
-      const started = await Promise.all(batch.map((each) => prepare(each)).map((each) => start(each)))
+      const started = await Promise.all(batch.map((each) => prepare(each)).map((each) => start(each, tx)))
       return started.filter((instance) => instance !== undefined)
     },
     get: async (id) => {

@@ -71,15 +71,19 @@ export const resolveQueues = ({ queues }: Declared, resolve: (other: string) => 
 
 /** Explains the first declaration that cannot work. `kv` has the function's bindings. */
 export const findProblem = (
-  { queues = {}, workflows = {} }: Declared,
+  { env = {}, queues = {}, transactions, workflows = {} }: Declared & {
+    readonly env?: object | undefined
+    readonly transactions?: boolean | undefined
+  },
   kv: Readonly<Record<string, unknown>>
 ): string | undefined => {
   const { consumers = {}, producers = {} } = queues
-  const names = [kv, workflows, producers].flatMap(Object.keys)
+  const names = [{ ...env, ...kv }, workflows, producers].flatMap(Object.keys)
   const twice = names.find((name, at) => names.indexOf(name) !== at)
-  if (twice !== undefined) return `two bindings are named ${twice}: rename one`
+  if (twice !== undefined) return `two bindings or variables are named ${twice}: rename one`
 
   for (const [binding, { store }] of Object.entries(workflows)) {
+    if (transactions === false) return `${binding} needs transactions: remove "transactions": false`
     if (store !== undefined && !Object.hasOwn(kv, store)) {
       return `the "store" of ${binding} must be a binding under "kv"`
     }
@@ -88,6 +92,14 @@ export const findProblem = (
   for (const [name, same] of Map.groupBy(own, (each) => each.name ?? each.class)) {
     if (new Set(same.map((each) => `${each.class} ${each.store}`)).size > 1) {
       return `two workflows are named ${name}: set another "name"`
+    }
+  }
+  for (const first of Object.keys(consumers)) {
+    const visited = new Set([first])
+    for (const queue of visited) {
+      const next = consumers[queue]?.deadLetterQueue
+      if (next === first) return `the dead letters of the queue ${first} return to it: change a "deadLetterQueue"`
+      if (next !== undefined) visited.add(next)
     }
   }
   const unread = Object.values(producers).find((each) =>

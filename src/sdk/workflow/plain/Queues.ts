@@ -42,10 +42,19 @@ const toDelayMs = (seconds: number): number => {
   throw new TypeError(`delaySeconds must be a number from 0 to ${maxDelaySeconds}`)
 }
 
+/** An unknown option is a mistake, such as a transaction, which a job cannot join. */
+const checkOptions = (options: object = {}, rest: ReadonlyArray<unknown>): void => {
+  const isKnown = Object.keys(options).every((key) => key === "contentType" || key === "delaySeconds")
+  if (isKnown && !("put" in options) && rest.length === 0) return
+  throw new TypeError("a queue takes only the options contentType and delaySeconds, and cannot join a transaction")
+}
+
 /** `target` is the function that consumes the queue. */
 export const makeProducer = (enqueue: Enqueue, target: string, { delaySeconds: usual = 0, queue }: Producer): Queue => {
   const prepare = (body: unknown, { contentType = "json", delaySeconds = usual }: QueueSendOptions = {}) => {
-    if (body === undefined) throw new TypeError("a message needs a body")
+    if (["undefined", "function", "symbol"].includes(typeof body)) {
+      throw new TypeError("a message needs data as its body")
+    }
     if (!contentTypes.includes(contentType)) {
       throw new TypeError(`contentType must be one of ${contentTypes.join(", ")}`)
     }
@@ -58,8 +67,12 @@ export const makeProducer = (enqueue: Enqueue, target: string, { delaySeconds: u
   }
 
   return {
-    send: async (body, options) => void await prepare(body, options)(),
-    sendBatch: async (messages, options) => {
+    send: async (body, options, ...rest) => {
+      checkOptions(options, rest)
+      await prepare(body, options)()
+    },
+    sendBatch: async (messages, options, ...rest) => {
+      checkOptions(options, rest)
       const all = Iterator.from(messages).take(maxBatch + 1).toArray()
       if (all.length > maxBatch) throw new TypeError(`sendBatch() takes up to ${maxBatch} messages`)
       const prepared = all.map(({ body, contentType, delaySeconds = options?.delaySeconds }) =>

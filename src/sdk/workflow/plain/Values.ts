@@ -24,10 +24,31 @@ const units: ReadonlyArray<readonly [spelling: RegExp, ms: number]> = [
   [/^(?:y|years?)$/, 365.25 * day]
 ]
 
-/** Returns JSON text that keeps dates, maps, bytes and the like. A class's instance becomes a plain object. */
-export const encode = (subject: string, value: unknown): string => checkSize(subject, stringify(structuredClone(value)))
+const toError = ({ message, name, ...rest }: Failure): Error =>
+  Object.defineProperty(new (builtIns.find((each) => each.name === name) ?? Error)(message, rest), "name", {
+    value: name,
+    writable: true,
+    configurable: true
+  })
 
-export const decode = (json: unknown): unknown => unflatten(json as Parameters<typeof unflatten>[0])
+/** A view keeps only its own bytes, because a `Buffer` shares its memory with other calls' data. */
+const reducers = {
+  View: (value: unknown) =>
+    ArrayBuffer.isView(value) &&
+    [value.constructor.name, value.buffer.slice(value.byteOffset, value.byteOffset + value.byteLength)],
+  Error: (value: unknown) =>
+    Error.isError(value) && { name: value.name, message: value.message, ..."cause" in value && { cause: value.cause } }
+}
+const revivers = {
+  View: ([type, bytes]: [string, ArrayBuffer]): unknown => Reflect.construct(Reflect.get(globalThis, type), [bytes]),
+  Error: toError
+}
+
+/** Returns JSON text that keeps dates, maps, bytes and the like. A class's instance becomes a plain object. */
+export const encode = (subject: string, value: unknown): string =>
+  checkSize(subject, stringify(structuredClone(value), reducers))
+
+export const decode = (json: unknown): unknown => unflatten(json as Parameters<typeof unflatten>[0], revivers)
 
 /** Only a `NonRetryableError` is part of the program's contract. Any other is a defect. */
 export const fail = (error: unknown): Outcome => {
@@ -38,7 +59,7 @@ export const fail = (error: unknown): Outcome => {
 
 export const succeed = (subject: string, value: unknown): Outcome => {
   try {
-    return { value: JSON.parse(encode(subject, value)) }
+    return { value: JSON.parse(encode("it", value)) }
   } catch (error) {
     const { message, name } = Object(error)
     return fail({ name, message: `cannot store ${subject}: ${message}` })
@@ -54,8 +75,7 @@ export const errorOf = (outcome: Outcome | undefined): Error | undefined => {
   if ("interrupted" in reason) return Object.assign(new Error("the instance was terminated"), { name: "Terminated" })
 
   const { message, name }: Failure = Object("error" in reason ? reason.error : reason.defect)
-  if ("error" in reason) return new NonRetryableError(message, name)
-  return Object.assign(new (builtIns.find((each) => each.name === name) ?? Error)(message), { name })
+  return "error" in reason ? new NonRetryableError(message, name) : toError({ name, message })
 }
 
 export const toMillis = (duration: unknown): number => {

@@ -161,7 +161,10 @@ export interface Workflow<Params = unknown> {
   /** Rejects if the ID exists. With `tx`, a transaction of the workflow's `store`, it starts only if that commits. */
   create(options?: WorkflowInstanceCreateOptions<Params>, tx?: Transaction): Promise<WorkflowInstance>
   /** Creates up to 100, and leaves out those whose IDs exist. */
-  createBatch(batch: ReadonlyArray<WorkflowInstanceCreateOptions<Params>>): Promise<Array<WorkflowInstance>>
+  createBatch(
+    batch: ReadonlyArray<WorkflowInstanceCreateOptions<Params>>,
+    tx?: Transaction
+  ): Promise<Array<WorkflowInstance>>
   /** Rejects if the ID does not exist. */
   get(id: string): Promise<WorkflowInstance>
 }
