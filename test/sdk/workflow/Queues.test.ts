@@ -1,6 +1,7 @@
 import { describe, expect, it } from "@effect/vitest"
 import type { Message, MessageBatch, Queue } from "../../../src/sdk/workflow/plain/index.ts"
 import * as TestFunctions from "../../../src/testing/TestFunctions.ts"
+import { pause } from "./PlainWorld.ts"
 
 const start = async (
   send: (queue: Queue) => Promise<unknown>,
@@ -62,6 +63,12 @@ describe("a queue", () => {
     const consumers = { mail: { retries: 1, retryDelaySeconds: 60, deadLetterQueue: "dead" }, dead: {} }
     await using world = await start((queue) => queue.send(1), (_, batch) => batch.queue === "mail" && fail(), consumers)
     expect(world.seen).toEqual(["mail 1 at 0", "mail 2 at 1", "dead 1 at 1"])
+  })
+
+  it("counts the attempts that time out", async () => {
+    const consumers = { mail: { retries: 1, deadLetterQueue: "dead" }, dead: {} }
+    await using world = await start((queue) => queue.send(1), (_, batch) => batch.queue === "mail" && pause(86_400_000), consumers)
+    expect(world.seen).toEqual(["mail 1 at 0", "mail 2 at 21", "dead 1 at 42"])
   })
 
   it("otherwise keeps it as a dead job", async () => {

@@ -69,7 +69,7 @@ export const contextOf = (
 const call = async (run: Run, step: Step, request: Request, controller: AbortController): Promise<unknown> => {
   const leftMs = (): number => run.journal.ledger.options.stopAt - marginMs - run.journal.now()
   const wantedMs = Values.toMillis(step.config.timeout)
-  const limitMs = Math.min(wantedMs, leftMs())
+  const limitMs = Math.min(wantedMs, Math.floor(leftMs()))
   const frame = { run, counter: new History.Counter(), within: request }
   const running = current.run(frame, () => Promise.try(step.callback, contextOf(step, controller.signal)))
   const result = await within(limitMs, running.then((value) => ({ value })))

@@ -126,12 +126,13 @@ export const consume = async (delivery: Delivery): Promise<Response> => {
 
   const { deadLetterQueue = "", retries = 3, retryDelaySeconds = 0 } = consumers[queue] ?? {}
   const attempts = envelope.attempts + attempt
-  const delayMs = await deliver(delivery, attempts, retryDelaySeconds)
+  // A handler that timed out, or stopped its instance, may have used the last attempt.
+  const delayMs = attempts > retries + 1 ? 0 : await deliver(delivery, attempts, retryDelaySeconds)
   if (delayMs === undefined) return new Response(null, { status: 204 })
 
   if (attempts <= retries) await resend({ ...envelope, attempts }, delayMs)
   else if (Object.hasOwn(consumers, deadLetterQueue)) {
     await resend({ ...envelope, queue: deadLetterQueue, attempts: 0 }, 0)
-  } else return refuse(422, `a message of the queue ${queue} has failed ${attempts} times`)
+  } else return refuse(422, `a message of the queue ${queue} has failed ${retries + 1} times`)
   return new Response(null, { status: 204 })
 }
