@@ -3,6 +3,7 @@ import type { Options } from "../../contract/options/Options.ts"
 import * as Grant from "../../contract/protocol/Grant.ts"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
+import * as WorkflowJob from "../../contract/protocol/WorkflowJob.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 
 export interface Version {
@@ -10,11 +11,11 @@ export interface Version {
   readonly options?: Options | undefined
 }
 
-/** Lists a version's private namespaces, and those that only its preview shares. */
+/** Lists a version's private namespaces, that of its workflows, and those that only its preview shares. */
 export const namespacesOf = (version: Version): ReadonlyArray<string> => {
   const owner = version.options?.project
   return KvNames.namespacesOf(version).filter((namespace) =>
-    !KvNames.isShared(namespace) ||
+    !KvNames.isShared(namespace) || namespace === WorkflowJob.namespacePrefix + version.name ||
     (owner !== undefined && ProjectNames.isSame(ProjectNames.previewOf(namespace), owner))
   )
 }

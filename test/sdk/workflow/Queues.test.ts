@@ -67,7 +67,11 @@ describe("a queue", () => {
 
   it("counts the attempts that time out", async () => {
     const consumers = { mail: { retries: 1, deadLetterQueue: "dead" }, dead: {} }
-    await using world = await start((queue) => queue.send(1), (_, batch) => batch.queue === "mail" && pause(86_400_000), consumers)
+    await using world = await start(
+      (queue) => queue.send(1),
+      (_, batch) => batch.queue === "mail" && pause(86_400_000),
+      consumers
+    )
     expect(world.seen).toEqual(["mail 1 at 0", "mail 2 at 21", "dead 1 at 42"])
   })
 
