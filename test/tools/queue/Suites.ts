@@ -87,7 +87,8 @@ const exceptions: Readonly<Record<string, Partial<Task>>> = {
   "test/system/e2e/WorkerData.test.ts": online,
   "test/system/e2e/Workerd.test.ts": online,
   "test/system/e2e/WorkersApi.test.ts": online,
-  "test/system/e2e/WorkersKv.test.ts": online
+  "test/system/e2e/WorkersKv.test.ts": online,
+  "test/system/e2e/WorkersWorkflows.test.ts": online
 }
 
 /** Every file that a list in this directory names. */
