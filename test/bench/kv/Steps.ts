@@ -4,13 +4,22 @@ import * as Fs from "node:fs"
 import { createRequire } from "node:module"
 import * as Path from "node:path"
 import * as Bundler from "../../../src/bundler/Bundler.ts"
+import type { Routing } from "../../../src/bundler/Routing.ts"
 import * as Fleet from "../fleet/Fleet.ts"
 import { report } from "../Goal.ts"
 import * as Engines from "./Engines.ts"
+import * as Meter from "./Meter.ts"
 import * as Store from "./Store.ts"
 
-/** `warm` is the number of seconds for which each engine runs first. */
-export const defaults = { engines: "shoal,effect,dbos,restate", only: "1,16,large", rounds: 5, seconds: 2, warm: 30 }
+/** `shoal` and `plain` are Shoal's Effect API and its plain one. `warm` is the number of seconds for which each engine
+ * runs first. */
+export const defaults = {
+  engines: "shoal,plain,effect,dbos,restate",
+  only: "1,16,large",
+  rounds: 5,
+  seconds: 2,
+  warm: 30
+}
 type Options = typeof defaults
 
 const goals = [
@@ -22,31 +31,45 @@ const goals = [
 ]
 
 /** Bundles the function with the package that the nodes run. */
-const bundle = async (): Promise<string> => {
-  const project = Path.join(Fleet.scratch, "project")
+const bundle = async (name: string, routing?: Routing): Promise<string> => {
+  const project = Path.join(Fleet.scratch, `project-${name}`)
   Fs.cpSync(Path.join(import.meta.dirname, "durable"), project, { recursive: true })
   Fs.mkdirSync(Path.join(project, "node_modules"))
-  for (const name of ["effect", "shoal"]) {
-    const manifest = createRequire(Fleet.cli).resolve(`${name}/package.json`)
-    Fs.symlinkSync(Path.dirname(manifest), Path.join(project, "node_modules", name))
+  for (const each of ["effect", "shoal"]) {
+    const manifest = createRequire(Fleet.cli).resolve(`${each}/package.json`)
+    Fs.symlinkSync(Path.dirname(manifest), Path.join(project, "node_modules", each))
   }
 
-  const { code } = await Effect.runPromise(Bundler.bundle(Path.join(project, "shoal.js"), { runtime: "worker" }))
+  const options = { runtime: "worker", ...routing && { routing } } as const
+  const { code } = await Effect.runPromise(Bundler.bundle(Path.join(project, `${name}.js`), options))
   return Buffer.from(code).toString()
 }
 
+let hasCluster = false
+
+/** Deploys `durable/NAME.js`. Both APIs run on the same cluster. */
+const onShoal = async (name: string, routing?: Routing): Promise<Engines.Engine> => {
+  // Each peer has one application process too. Here, a second instance would share the cores of the first.
+  const options = { kv: { FLOWS: name }, singleInstance: true }
+  const [service, code] = [`${name}-flows`, await bundle(name, routing)]
+  await (hasCluster ? Fleet.mustDeploy(service, code, { options }) : Engines.startShoal(service, code, options))
+  hasCluster = true
+
+  const path = `/function/${service}`
+  await Engines.post(1, path, { id: "first", steps: 1, bytes: 0 })
+  const primary = await Store.awaitHolders(Engines.nodes)
+  const listed = await Store.inspect<ReadonlyArray<{ name: string; warm: ReadonlyArray<string> }>>(
+    0,
+    "/system/functions"
+  )
+  const node = Number(listed.find((each) => each.name === service)?.warm[0]?.slice(1))
+  console.log(`${name}'s instance is on n${node}, and the store's primary on n${primary}`)
+  return { name, clocks: Meter.clocksOf(Engines.nodes), send: (body) => Engines.post(node, path, body) }
+}
+
 const starters: Readonly<Record<string, () => Promise<Engines.Engine>>> = {
-  shoal: async () => {
-    // Each peer has one application process too. Here, a second instance would share the cores of the first.
-    const options = { kv: { FLOWS: "flows" }, singleInstance: true }
-    const clocks = await Engines.startShoal("flows", await bundle(), options)
-    await Engines.post(1, "/function/flows", { id: "first", steps: 1, bytes: 0 })
-    const primary = await Store.awaitHolders(Engines.nodes)
-    const [flows] = await Store.inspect<ReadonlyArray<{ warm: ReadonlyArray<string> }>>(0, "/system/functions")
-    const node = Number(flows?.warm[0]?.slice(1))
-    console.log(`the instance is on n${node}, and the store's primary on n${primary}`)
-    return { name: "shoal", clocks, send: (body) => Engines.post(node, "/function/flows", body) }
-  },
+  shoal: () => onShoal("shoal"),
+  plain: () => onShoal("plain", { workflows: { STEPS: { class: "Steps", store: "FLOWS" } } }),
   effect: () => Engines.onPostgres("effect", 10),
   dbos: () => Engines.onPostgres("dbos", 11),
   restate: () => Engines.restate(12)
@@ -83,6 +106,10 @@ const compare = async (engines: ReadonlyArray<Engines.Engine>, callers: number, 
   }
 
   for (const [title, each] of costs) Engines.print(`${callers} callers, ${title}`, each)
+  for (const work of ["a workflow", "a further step"]) {
+    const ratio = Engines.ratio(costs.get(`${work}, plain`), costs.get(`${work}, shoal`))
+    if (!Number.isNaN(ratio)) console.log(`${work} costs ${ratio.toFixed(2)} times as much with the plain API`)
+  }
   for (const { goal, peer, work } of goals.filter((each) => each.callers === callers)) {
     const ratio = Engines.ratio(costs.get(`${work}, shoal`), costs.get(`${work}, ${peer}`))
     if (!Number.isNaN(ratio)) report(`${work} costs ${ratio.toFixed(2)} times ${peer}'s, of ${goal}`, ratio <= goal)
