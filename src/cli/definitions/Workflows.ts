@@ -23,7 +23,7 @@ const list = Command.make("list", {
   limit: text({ flag: "limit", metavar: "N", description: "Maximum number of executions to show", default: "50" }),
   ...client
 }, (flags) => runClient(flags, load, (_) => _.list(flags))).pipe(
-  Command.withDescription("List executions, unfinished ones first"),
+  Command.withDescription("List executions by function and store, unfinished ones first"),
   Command.withExamples([{ command: "shoal workflows list shop --state failed" }])
 )
 
