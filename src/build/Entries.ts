@@ -32,8 +32,8 @@ export const instances = ["src/runtime/executor/WorkerMain.ts", "src/runtime/exe
 export const instanceRuntime = /[\\/](?:HandlerRuntime|SandboxedHandler|ChildProcesses)\.ts$/
 export const gateway = ["src/runtime/gateway/GatewayMain.ts"]
 export const handlers = ["src/library/hooks/StarterMain.ts"]
-/** The code that a deploy compiles into a project with routes, workflows or queues. */
-export const router = ["src/sdk/router/RouterMain.ts", "src/sdk/workflow/plain/PlainMain.ts"]
+/** The code that a deploy compiles into a project with routes, static files, workflows or queues. */
+export const router = ["src/sdk/router/RouterMain.ts", "src/sdk/router/Pages.ts", "src/sdk/workflow/plain/PlainMain.ts"]
 /** The program that compiles a project for workerd, and the code that it adds. */
 export const workerd = ["CompileMain", "gate/GateMain", "launcher/LauncherMain"]
   .map((name) => `src/bundler/workerd/${name}.ts`)

@@ -33,6 +33,7 @@ interface Resolved extends Routing.Route {
 }
 
 const routerName = ".shoal-router.mjs"
+const pagesName = ".shoal-pages.mjs"
 const flowsName = ".shoal-flows.mjs"
 const googleFramework = "@google-cloud/functions-framework"
 
@@ -182,11 +183,15 @@ const entryCode = (
   const isWorker = routes.every(({ type }) => type === "cloudflare")
   const isServiceWorker = routes.some(hasServiceWorker)
   const location = `new URL("./${Publication.directory}/", import.meta.url)`
-  const router = `await Router.make([\n${lines.join(",\n")}\n], { pages, ...${options} })`
+  const needsTable = routes.some(({ method, path = "/*" }) => path !== "/*" || method !== undefined)
+  const router = `await Router.make([\n${lines.join(",\n")}\n], { pages, ${
+    needsTable ? "makeTable: Router.makeTable, " : ""
+  }...${options} })`
   const hasFlows = Declared.isUsed(routing)
   const modules = modulesOf(routes).map((source) => importOf(directory, source))
   return [
     `import * as Router from "./${routerName}"`,
+    pages !== undefined && `import * as Pages from "./${pagesName}"`,
     hasFlows && `import * as Flows from "./${flowsName}"`,
     hasFlows &&
     `const flows = Flows.prepare(${JSON.stringify({ queues: routing.queues, workflows: routing.workflows })})`,
@@ -197,7 +202,7 @@ const entryCode = (
     uses("netlify") && "Router.prepareNetlify()",
     !isWorker && routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
     isWorker ? "Router.restoreExports()" : "Router.intercept()",
-    `const pages = ${pages && `Router.pages({ ...${JSON.stringify(pages)}, directory: ${location} })`}`,
+    `const pages = ${pages && `Pages.make({ ...${JSON.stringify(pages)}, directory: ${location} })`}`,
     hasFlows
       ? `export default await flows.wrap(${router}, [${modules.join(", ")}], ${
         uses("cloudflare") ? "Router.workerEnv" : ""
@@ -242,6 +247,7 @@ export const make = async (path: string, routing: Routing.Routing, options: Opti
     code: new Map([
       [entry, entryCode(directory, routes, { pages, routing })],
       [Path.join(directory, routerName), code],
+      ...pages === undefined ? [] : [[Path.join(directory, pagesName), pagesCode] as const],
       ...provided.map(({ code, path }) => [path, code] as const)
     ])
   })
@@ -257,6 +263,9 @@ export const make = async (path: string, routing: Routing.Routing, options: Opti
         () => Code.reachedFrom(modules).flatMap(({ data, file }) => [file, ...data])
       )
   })
+  const pagesCode = site.pages === undefined
+    ? ""
+    : await ShippedCode.of(new URL("../sdk/router/Pages.ts", import.meta.url))
   const isBuiltIn = routes.some(({ source, type }) => type === "google" && source && lacksFramework(source))
   return {
     entry,

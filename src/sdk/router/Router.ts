@@ -5,7 +5,8 @@ import * as RouterLink from "../../contract/protocol/RouterLink.ts"
 import * as ScheduledCall from "../../contract/protocol/ScheduledCall.ts"
 import * as Adapter from "./Adapter.ts"
 import type * as Pages from "./Pages.ts"
-import * as RouteTable from "./RouteTable.ts"
+import * as RoutePath from "./RoutePath.ts"
+import type * as RouteTable from "./RouteTable.ts"
 import * as Servers from "./Servers.ts"
 
 export interface Route extends Adapter.Route {
@@ -112,6 +113,17 @@ export interface Options {
   readonly stage?: string
   /** Whether the function runs workflows or consumes queues, so that a module needs no handler. */
   readonly hasJobs?: boolean
+  /** Not needed if the only path is `/*`, for every method. */
+  readonly makeTable?: typeof RouteTable.make
+}
+
+const catchAll: typeof RouteTable.make = (routes) => {
+  const route = routes.find(({ path }) => path !== undefined)
+  const pattern = RoutePath.parse("/*")
+  return (_, path) =>
+    route === undefined || typeof pattern === "string"
+      ? undefined
+      : { route, rawParams: RoutePath.capture(pattern, path) }
 }
 
 /** Removes a REST API's stage from the start of a path, unless a route spells that segment out. */
@@ -127,7 +139,7 @@ export const make = async (routes: ReadonlyArray<Route>, options: Options) => {
   const loaded = await load(routes, options)
   const isGuarded = routes.some(({ key }) => key !== undefined)
   let about: RouterLink.About | undefined
-  const table = RouteTable.make(loaded)
+  const table = (options.makeTable ?? catchAll)(loaded)
   const fetch = async (request: Request, env: Adapter.Environment, context: Adapter.Context): Promise<unknown> => {
     const { base } = context
     const sent = new URL(request.url)
@@ -168,7 +180,7 @@ export const make = async (routes: ReadonlyArray<Route>, options: Options) => {
     const find: Pages.Visit["find"] = (target) => {
       const [path = "", query = ""] = target.split(/\?(.*)/s)
       const match = table(request.method, path)
-      const allow = match === undefined ? RouteTable.methods.filter((each) => table(each, path)).join(", ") : ""
+      const allow = match === undefined ? RoutePath.methods.filter((each) => table(each, path)).join(", ") : ""
       if (match === undefined && allow === "") return undefined
       const refuse = async (): Promise<Response> =>
         request.method === "OPTIONS"

@@ -88,7 +88,7 @@ const deployBundle = async (name: string, settings: object, code: string): Promi
 it("bundles a workflow without Effect, and only for a function that declares one", async () => {
   const flow = await deployBundle(
     "flow",
-    { workflows: { FLOW: { class: "Flow" } } },
+    { type: "cloudflare", workflows: { FLOW: { class: "Flow" } } },
     `import { WorkflowEntrypoint } from "shoal/workflows"
     export class Flow extends WorkflowEntrypoint { run(event, step) { return step.do("only", async () => 1) } }
     export default { fetch: () => new Response("flow") }`

@@ -171,6 +171,7 @@ const regular = [
   sim("mutants", "mutants", { ...full, ...compute }),
   sim("lease", "lease --seeds=100", { ...full, ...compute }),
   sim("workflow", "workflow --seeds=100", { ...full, ...compute }),
+  sim("plain-workflow", "workflow --api=plain --seeds=50", { ...full, ...compute }),
   sim("hot-key", "hot-key", { ...full, ...compute }),
 
   project("io", gate),
