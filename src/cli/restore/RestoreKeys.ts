@@ -78,7 +78,7 @@ export const preview = Effect.fnUntraced(function*({ flags, server, sources, tar
     inventory.namespaces.filter(({ copy, name }) => copy !== null && namespaces.has(name))
   )
   for (const { keys, name } of saved) {
-    const isSkipped = !targets.has(name) && conflicts.some((owner) => name.startsWith(`${owner.name}/`))
+    const isSkipped = !targets.has(name) && conflicts.some((owner) => KvNames.belongsTo(name, owner.name))
     const outcome = isSkipped ? "skipped for the conflict" : flags.overwriteKeys === true ? "overwritten" : "restored"
     plan.namespaces.push({ name, target: targets.get(name) ?? name, outcome, keys })
   }

@@ -51,6 +51,14 @@ export const toFormer = (namespace: string): string => `.${namespace.slice(names
 
 export const isPrivate = (to: string | true): boolean => to === true || isFormer(to)
 
+/** Followed by a function's name, this is the namespace of its plain workflows. Any function that binds it may send their
+ * events. */
+export const workflowPrefix = "workflows-"
+
+/** Whether a namespace is one of a function's private ones, or that of its workflows. */
+export const belongsTo = (namespace: string, name: string): boolean =>
+  namespace.startsWith(`${name}/`) || namespace === workflowPrefix + name
+
 const namespaceOf = (name: string, binding: string, to: string | true): string => {
   if (to === true) return `${name}/${binding}`
   return isFormer(to) ? name + to.slice(1) : to

@@ -9,10 +9,6 @@ export const path: string = TypedJobs.prefix + name
 /** The limit on its body, which is that of the queue. `--body` does not apply. */
 export const maxBytes = 1024 * 1024
 
-/** Followed by a function's name, this is the namespace of its plain workflows. Any function that binds it may send their
- * events. */
-export const namespacePrefix = "workflows-"
-
 /** Whether a job's URL might reach the engine, also in a function that strips a prefix or decodes its path. */
 export const isReserved = (url: string): boolean =>
   url.replace(/%([0-7][\da-f])/gi, (_, code: string) => String.fromCharCode(parseInt(code, 16)))

@@ -3,7 +3,6 @@ import type { Options } from "../../contract/options/Options.ts"
 import * as Grant from "../../contract/protocol/Grant.ts"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
-import * as WorkflowJob from "../../contract/protocol/WorkflowJob.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 
 export interface Version {
@@ -15,7 +14,7 @@ export interface Version {
 export const namespacesOf = (version: Version): ReadonlyArray<string> => {
   const owner = version.options?.project
   return KvNames.namespacesOf(version).filter((namespace) =>
-    !KvNames.isShared(namespace) || namespace === WorkflowJob.namespacePrefix + version.name ||
+    KvNames.belongsTo(namespace, version.name) ||
     (owner !== undefined && ProjectNames.isSame(ProjectNames.previewOf(namespace), owner))
   )
 }

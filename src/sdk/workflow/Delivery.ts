@@ -36,11 +36,12 @@ const maxMarginMs = 1000
 /** How long a function's start waits for the store, which it does not need yet. */
 export const startupMs = 1000
 const maxRegistrations = 20
+const minAdoptionPollMs = 50
 
 /** Resolves with undefined if the promise takes longer. */
 export const within = <A>(ms: number, promise: Promise<A>): Promise<A | undefined> => {
   const expiry = Promise.withResolvers<undefined>()
-  const timer = setTimeout(() => expiry.resolve(undefined), ms)
+  const timer = setTimeout(() => expiry.resolve(undefined), Math.max(0, ms))
   return Promise.race([promise, expiry.promise]).finally(() => clearTimeout(timer))
 }
 
@@ -180,10 +181,8 @@ export const handle = async (job: Job): Promise<void> => {
   reservation?.concluded.resolve(execution)
   // The transaction that starts it may still commit.
   if (event._tag === "Adopt" && !hasStarted(execution) && startedAt < event.until) {
-    await executions.enqueue(
-      message,
-      startedAt + Math.max(Execution.adoptionMs / 100, startedAt - event.until + Execution.adoptionMs)
-    )
+    const waitedMs = startedAt - (event.until - Execution.adoptionMs)
+    await executions.enqueue(message, Math.min(event.until, startedAt + Math.max(minAdoptionPollMs, 2 * waitedMs)))
   }
   if (execution === undefined) return
   await handOver(own, execution)

@@ -156,7 +156,7 @@ export type Pause =
   | { readonly _tag: "Suspended"; readonly cause: Outcome | undefined }
 
 /** How long the job of a start waits for its transaction. */
-export const adoptionMs = 5000
+export const adoptionMs = 600_000
 export const retentionMs = 7 * 86_400_000
 export const maxParents = 100
 /** The limit on the JSON of an execution's entries, which a run holds in memory. */

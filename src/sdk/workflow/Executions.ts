@@ -9,7 +9,7 @@ import type { Transaction, Transactional } from "../kv/Namespace.ts"
 import { isOwnedBy } from "../kv/TransactionOwner.ts"
 import * as Execution from "./Execution.ts"
 import * as History from "./History.ts"
-import { checkSize, LimitError, type Loaded, maxWrites, Records, retainedSeconds } from "./Records.ts"
+import { checkSize, LimitError, type Loaded, maxWrites, parse, Records, retainedSeconds } from "./Records.ts"
 import { Reservations } from "./Reservations.ts"
 import { isValidName, maxNameBytes } from "./WorkflowKeys.ts"
 
@@ -262,17 +262,19 @@ export class Executions extends Records {
       )
     }
 
+    if (hasStarted(parse(await tx.get<"text">(this.keys.execution(address))))) return false
+    const fence = crypto.randomUUID()
+    await tx.get(this.keys.fence(fence))
+    const event = { _tag: "Adopt", fence, until: this.now() + Execution.adoptionMs } as const
+    await this.enqueue({ ...address, event }, this.now() + commitMs)
+
     let isNew = false
-    const update = () => this.updateIn(tx, address, async (old) => {
-      isNew = !hasStarted(old)
-      if (!isNew) return old
-      const fence = crypto.randomUUID()
-      await tx.get(this.keys.fence(fence))
-      const event = { _tag: "Adopt", fence, until: this.now() + Execution.adoptionMs } as const
-      await this.enqueue({ ...address, event }, this.now() + commitMs)
-      return this.begin(old, start, tx)
-    })
-    // Concurrent starts in one transaction would overwrite each other's counts.
+    const update = () =>
+      this.updateIn(tx, address, (old) => {
+        isNew = !hasStarted(old)
+        return this.begin(old, start, tx)
+      })
+    // Of two starts with one ID in a transaction, the second must see the first.
     const turn = Promise.resolve(lastStarts.get(tx)).then(update, update)
     lastStarts.set(tx, turn)
     await turn

@@ -97,8 +97,9 @@ export const byPosition = (a: Entry, b: Entry): number => (a.position ?? 0) - (b
 
 export const nameOfChild = ({ id, workflow }: Address): string => `${workflow}/${id}`
 
-/** Names the note that an attempt has begun. Only one that may be stopping its instance has it. */
-export const markOf = (step: Name): Name => ({ kind: "timeout", name: `begun ${idOf(step)}` })
+/** Names the notes that a step has begun again after its instance stopped. It may be the cause. */
+export const marksOf = (step: Name): ReadonlyArray<Name> =>
+  Array.from({ length: 9 }, (_, at) => ({ kind: "timeout", name: `begun ${idOf(step)}`, count: at + 1 }))
 
 /** Numbers the steps of one body or activity that have the same name. */
 export class Counter {

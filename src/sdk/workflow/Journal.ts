@@ -406,7 +406,7 @@ export class Journal {
     }
 
     const until = Math.min(time, this.ledger.options.stopAt, this.#isWatching ? Infinity : watchAt)
-    const timer = setTimeout(this.wake, until - this.now())
+    const timer = setTimeout(this.wake, Math.max(0, until - this.now()))
     await this.#wake.promise
     clearTimeout(timer)
   }

@@ -50,7 +50,7 @@ const attemptsOf = (failed: Entry, entries: History.Entries, ordered: ReadonlyAr
   const parents = new Set(own.map((entry) => History.idOf({ ...entry, retries: 0 })))
   const inner = ordered.filter((entry) => parents.has(entry.parent ?? "") && History.hasFailed(entry))
   const waits = ordered.filter((entry) => first !== undefined && isAfter(entry, first) && isBackoff(entry))
-  const marks = own.flatMap((entry) => entries.get(History.idOf(History.markOf(entry))) ?? [])
+  const marks = own.flatMap(History.marksOf).flatMap((mark) => entries.get(History.idOf(mark)) ?? [])
   return [...marks, ...waits, ...inner, ...own]
 }
 

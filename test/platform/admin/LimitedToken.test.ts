@@ -97,6 +97,7 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
   "GET /system/executions/:id": executionsAt("executions/a", 404),
   "POST /system/executions/:id/cancel": executionsAt("executions/a/cancel", 404),
   "POST /system/executions/:id/resume": executionsAt("executions/a/resume", 404),
+  "POST /system/executions/:id/retry": executionsAt("executions/a/retry", 404),
   "POST /system/functions": deploys,
   "PUT /system/functions": deploys,
   "DELETE /system/functions": [{ status: 403, body: { functionName: "bank" } }],

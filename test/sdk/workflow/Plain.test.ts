@@ -42,6 +42,14 @@ describe("a plain workflow", () => {
     expect((await world.status()).output).toBe("hi")
   })
 
+  it("stores parsed JSON that has the key __proto__", async () => {
+    const text = `{"__proto__":{"a":1},"b":2}`
+    await using world = await start(async (step) => JSON.stringify(await step.do("parse", () => JSON.parse(text))))
+    await world.create()
+    await world.advance(minute)
+    expect((await world.status()).output).toBe(text)
+  })
+
   it("retries a step five times with a doubling delay, and then fails with its error", async () => {
     await using world = await start((step) => step.do("bad", failing("boom")))
     await world.create()
@@ -109,18 +117,22 @@ describe("a plain workflow", () => {
     }
   })
 
-  it("counts the attempts of a step that stops its instance", async () => {
-    await using world = await start((step, { mark }) =>
-      step.do("crash", { retries: { limit: 2, delay: 0 } }, () => mark("crash", pause(5 * minute)))
+  it("fails a step that keeps stopping its instance, but not its neighbors", async () => {
+    await using world = await start((step, { instanceId: id, mark }) =>
+      step.do("work", once, () => mark(id, pause(15_000)))
     )
-    await world.create()
-    for (let seconds = 0, seen = 0; seconds < 3600 && seen < 10; seconds += 10) {
-      await world.advance(10_000)
-      if (world.marks.length > seen) await world.restart("app")
-      seen = world.marks.length
+    for (const id of ["b", "c", "a"]) await world.create(id)
+    let stops = 0
+    for (let seconds = 0; seconds < 1200; seconds++) {
+      await world.advance(1000)
+      if (!world.marks.splice(0).includes("a")) continue
+      stops++
+      await world.restart("app")
     }
-    expect((await world.status()).error?.name).toBe("InstanceStoppedError")
-    expect(world.marks.length).toBeLessThanOrEqual(5)
+    expect([stops, (await world.status()).error?.name]).toEqual([10, "InstanceStoppedError"])
+    for (const id of ["b", "c"]) {
+      expect(await world.call(async (env) => (await env.FLOW.get(id)).status())).toMatchObject({ status: "complete" })
+    }
   })
 
   it("reaches a step behind a plain timer, even if its instance stops", async () => {
@@ -279,6 +291,19 @@ describe("a workflow's binding", () => {
       expect(world.marks.sort()).toEqual(started)
     }
   )
+
+  it("starts in a slow transaction without making it run again", async () => {
+    await using world = await start((step, { mark }) => step.do("ship", () => mark("ship")), { store: "DB" })
+    await world.call((env) =>
+      env.DB.transaction(async (tx) => {
+        world.marks.push("run")
+        await env.FLOW.create({ id: "a" }, tx)
+        await pause(25_000)
+      })
+    )
+    await world.advance(minute)
+    expect(world.marks).toEqual(["run", "ship"])
+  })
 
   it("works in another function", async () => {
     await using world = await start(async (step) => (await step.waitForEvent("next", { type: "n" })).payload)

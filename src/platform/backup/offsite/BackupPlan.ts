@@ -3,6 +3,7 @@
  * Completeness belongs to each subject, which is a function's code, a volume or a namespace. A backup that lacks one
  * subject is a good copy of all the others. Lists of backups are newest first, in the order of their names, which
  * no clock can upset. */
+import * as KvNames from "../../../contract/protocol/KvNames.ts"
 import { allNamespaces } from "../../api/BackupSchemas.ts"
 import { type Gap, maxKeep, type Retention } from "../../api/OffsiteSchemas.ts"
 import * as Lineage from "../Lineage.ts"
@@ -156,7 +157,7 @@ const wantedNamespaces = (summaries: ReadonlyArray<Summary>, request: Request): 
   const listed = summaries.filter(isListed)
   if (isFull(request)) return listed[0]?.namespaces ?? summaries[0]?.namespaces ?? []
   const owned = request.names.flatMap((owner) =>
-    listed.find(({ functions }) => functions.includes(owner))?.namespaces?.filter((_) => _.startsWith(`${owner}/`)) ??
+    listed.find(({ functions }) => functions.includes(owner))?.namespaces?.filter((_) => KvNames.belongsTo(_, owner)) ??
       []
   )
   return [...new Set([...request.namespaces ?? [], ...owned])]

@@ -8,7 +8,6 @@ import type * as Net from "node:net"
 import { fileURLToPath } from "node:url"
 import type { ControlLink } from "../../../contract/LinkApi.ts"
 import * as KvNames from "../../../contract/protocol/KvNames.ts"
-import * as WorkflowJob from "../../../contract/protocol/WorkflowJob.ts"
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
@@ -121,7 +120,7 @@ export class KvServer {
 
   hasWorkflowsOf(token: string, name: string): boolean {
     const session = this.#sessions.get(digestOf(token))
-    return session !== undefined && (session.share.name === name || session.binds(WorkflowJob.namespacePrefix + name))
+    return session !== undefined && (session.share.name === name || session.binds(KvNames.workflowPrefix + name))
   }
 
   close(): void {

@@ -29,7 +29,10 @@ export const current: AsyncLocalStorage<Frame & { readonly run: Run }> = new Asy
 const graceMs = 30_000
 /** Leaves time to store an attempt's failure before its call times out. */
 const marginMs = 500
-const stopped = { name: "InstanceStoppedError", message: "the function's instance stopped during the step" }
+const stopped = {
+  name: "InstanceStoppedError",
+  message: "the function's instance has stopped ten times during the step"
+}
 
 const factors = {
   constant: () => 1,
@@ -87,23 +90,32 @@ const findRetry = async (run: Run, step: Step, error: unknown, signal: AbortSign
   const { backoff, delay, limit } = step.config.retries
   const ctx = contextOf(step, signal)
   const { isNonRetryable, name } = Object(error)
-  if (ctx.attempt > limit || isNonRetryable === true || name === "NonRetryableError") return undefined
+  if (ctx.attempt > limit || isNonRetryable === true || [stopped.name, "NonRetryableError"].includes(name)) {
+    return undefined
+  }
   const delayMs = typeof delay === "function"
     ? Values.toMillis(await delay({ ctx, error: Object(error) }))
     : Values.toMillis(delay) * factors[backoff](ctx.attempt)
   return Math.min(Number.MAX_SAFE_INTEGER, run.journal.now() + delayMs)
 }
 
-/** A step that may be stopping its instance is marked first, so that it uses up its attempts. */
-const attempt = async (run: Run, step: Step, request: Request, isSuspect: boolean): Promise<void> => {
+/** Fails a step whose instance keeps stopping. A stop uses none of its attempts, because another call may be the cause.
+ * The jobs' random backoff soon separates the two. */
+const countStop = async ({ journal }: Run, { name }: Request): Promise<void> => {
+  const { attempts, lock } = journal.ledger.options.began
+  if (lock?.isTakeover !== true || attempts <= 1) return
+  const mark = History.marksOf(name).find((each) => journal.ledger.find(each) === undefined)
+  if (mark === undefined) throw Object.assign(new Error(stopped.message), stopped)
+  await journal.store({ ...mark, at: journal.now() })
+}
+
+const attempt = async (run: Run, step: Step, request: Request): Promise<void> => {
   const { journal } = run
   const { address } = journal.ledger.options
   const controller = new AbortController()
-  const mark = History.markOf(request.name)
   const subject = `the step ${History.abridge(step.name.name)}`
   try {
-    if (journal.ledger.find(mark) !== undefined) throw Object.assign(new Error(stopped.message), stopped)
-    if (isSuspect) await journal.store({ ...mark, at: journal.now() })
+    await countStop(run, request)
     await step.prepare?.()
     const value = await call(run, step, request, controller)
     journal.finish(request, { outcome: Values.succeed(`the result of ${subject}`, value) })
@@ -122,16 +134,13 @@ const attempt = async (run: Run, step: Step, request: Request, isSuspect: boolea
 
 /** Resolves with the outcome of the last attempt. */
 export const run = async (self: Run, step: Step): Promise<Execution.Outcome> => {
-  const { attempts, lock } = self.journal.ledger.options.began
-  let isSuspect = lock?.isTakeover === true && attempts > 1
   for (let retries = 0;; retries++) {
     const name = { ...step.name, retries }
     const own = { ...step, name, prepare: retries === 0 ? step.prepare : undefined }
-    const begin = (request: Request): void => void attempt(self, own, request, isSuspect)
+    const begin = (request: Request): void => void attempt(self, own, request)
     const { outcome = {}, retryAt } = await self.ask(step.frame, { name, begin })
     if (retryAt === undefined) return outcome
 
-    isSuspect = Values.errorOf(outcome)?.name === stopped.name
     const wait = step.frame.counter.next({ kind: "wait", name: `retry ${name.name}`, parent: name.parent })
     await self.ask(step.frame, { name: wait, deadline: () => retryAt })
   }

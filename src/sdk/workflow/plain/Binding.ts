@@ -137,7 +137,7 @@ export const make = (executions: Executions, workflow: string, check: () => Prom
     tx?: Transaction
   ): Promise<Instance | undefined> => {
     await check()
-    const isNew = typeof tx !== "object"
+    const isNew = typeof tx !== "object" || tx === null
       ? (await executions.start(address, payload, { api: "plain" })).isNew
       : await executions.startIn(tx, { address, payload, api: "plain" })
     return isNew ? new Instance(executions, address) : undefined

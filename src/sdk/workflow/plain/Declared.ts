@@ -1,5 +1,5 @@
 /** The fields `workflows` and `queues` of `function.json`, and the settings that they imply. PURE. */
-import * as WorkflowJob from "../../../contract/protocol/WorkflowJob.ts"
+import * as KvNames from "../../../contract/protocol/KvNames.ts"
 
 export interface Workflow {
   readonly class: string
@@ -57,7 +57,7 @@ export const bindingsOf = (
 ): Readonly<Record<string, string>> =>
   Object.fromEntries(
     Object.values(workflows).filter((each) => each.store === undefined || each.function !== undefined)
-      .map((each) => [bindingOf(each), WorkflowJob.namespacePrefix + resolve(each.function)])
+      .map((each) => [bindingOf(each), KvNames.workflowPrefix + resolve(each.function)])
   )
 
 export const limitsOf = (declared: Declared): { readonly timeoutMs?: number } => hasJobs(declared) ? { timeoutMs } : {}

@@ -122,7 +122,7 @@ export const prepare = ({ queues = {}, workflows = {} }: Declared.Declared): Pre
     // The deploy has resolved the other function's name for a preview or an environment.
     const owner = workflow.function === undefined
       ? self
-      : KvNames.findNamespace(process.env, Declared.bindingOf(workflow))?.slice(WorkflowJob.namespacePrefix.length)
+      : KvNames.findNamespace(process.env, Declared.bindingOf(workflow))?.slice(KvNames.workflowPrefix.length)
     if (kv === undefined || owner === undefined) {
       throw new Error(`${binding} needs its key-value binding, and nodes on Shoal 0.12.0`)
     }

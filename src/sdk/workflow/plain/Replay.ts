@@ -50,7 +50,7 @@ class Steps {
 
   #name(kind: History.Kind, prefix: string, name: unknown): { readonly frame: Frame; readonly name: History.Name } {
     if (typeof name !== "string" || name.length > maxNameLength) {
-      throw new TypeError(`a step needs a name of up to ${maxNameLength} characters`)
+      throw new TypeError(`a step needs a name, as text of up to ${maxNameLength} characters`)
     }
     const attempt = Attempts.current.getStore()
     const frame = attempt?.run === this.#run ? attempt : this.#body

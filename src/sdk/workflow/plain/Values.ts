@@ -36,11 +36,14 @@ const reducers = {
   View: (value: unknown) =>
     ArrayBuffer.isView(value) &&
     [value.constructor.name, value.buffer.slice(value.byteOffset, value.byteOffset + value.byteLength)],
+  // Parsed JSON may have this key, which `devalue` refuses.
+  Entries: (value: unknown) => Object.hasOwn(Object(value), "__proto__") && Object.entries(Object(value)),
   Error: (value: unknown) =>
     Error.isError(value) && { name: value.name, message: value.message, ..."cause" in value && { cause: value.cause } }
 }
 const revivers = {
   View: ([type, bytes]: [string, ArrayBuffer]): unknown => Reflect.construct(Reflect.get(globalThis, type), [bytes]),
+  Entries: Object.fromEntries,
   Error: toError
 }
 

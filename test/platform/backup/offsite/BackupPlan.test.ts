@@ -174,6 +174,16 @@ describe("BackupPlan", () => {
     assert.deepStrictEqual(chosen(backups, []), ["function api 0", "volume shop 0"])
   })
 
+  it("restores a named function with its workflows", () => {
+    const namespaces = ["shop/DB", "stock", "workflows-api", "workflows-shop"]
+    const backups = [{ summary: { ...backupOf(["api", "shop"], []).summary, namespaces } }]
+    assert.deepStrictEqual(chosen(backups, ["shop"]), [
+      "function shop 0",
+      "namespace shop/DB 0",
+      "namespace workflows-shop 0"
+    ])
+  })
+
   it("does not bring back data that a restore had replaced", () => {
     const gaps = [{ kind: "volume", name: "shop", state: "stale", problem: "" }] as const
     const choose = (more: { isLatest?: true }) =>
