@@ -25,6 +25,7 @@ interface Expected {
 const tiny: Expected = { runtime: "worker", maxKb: 5 }
 const tinyApp: Expected = { runtime: "process", maxKb: 5 }
 const routed: Expected = { runtime: "worker", maxKb: 250 }
+const withFlows: Expected = { runtime: "worker", maxKb: 500 }
 const withEffect: Expected = { runtime: "worker", maxKb: 1800 }
 
 const guide = (name: string, text: string): string => blockOf(`docs/functions/${name}.md`, text)
@@ -42,6 +43,8 @@ const covered = new Set([
   guide("watches", "export const append"),
   guide("watches", "export default"),
   // `Workflows.test.ts` deploys `examples/orders`.
+  guide("effect-workflows", "export default"),
+  // `Orders.io.test.ts` runs the bundle of `examples/shipping`.
   guide("workflows", "export default"),
   // This server embeds a member, and `install/main.ts` runs it.
   blockOf("docs/library/express.md", "// server.js")
@@ -159,6 +162,66 @@ example(
     await site.expectLogged("tick", "): tick")
   }
 )
+
+/** Declines each payment, and logs it. */
+const provider = `export default async (request) => {
+  console.log("payment", request.headers.has("idempotency-key") || await request.text())
+  return new Response(null, { status: 402 })
+}`
+
+example("starts a workflow in a transaction, and ends it on a declined payment", {
+  "provider.js": provider,
+  "paying/function.json": guide("workflows", `"store": "DB"`),
+  "paying/place.js": guide("workflows", "export const place"),
+  "paying/charge.ts": guide("workflows", "export const charge"),
+  "paying/index.js": `import { WorkflowEntrypoint } from "shoal/workflows"
+    import { charge } from "./charge.ts"
+    import { place } from "./place.js"
+    export class Order extends WorkflowEntrypoint {
+      run({ payload }, step) { return charge(step, this.env.SHOAL_SERVER + "/function/provider", payload.id) }
+    }
+    export default async (request, env) => {
+      if (request.method === "POST") await place(env, { id: "a" })
+      return new Response((await (await env.ORDERS.get("a")).status()).error?.message)
+    }`
+}, async ({ deploy }) => {
+  await deploy("shoal deploy provider.js; shoal deploy paying", tiny, withFlows)
+  await post("paying", "")
+  await expect.poll(() => get("paying")).toBe("declined")
+})
+
+example("ends an Effect workflow on a declined payment", {
+  "bank.js": provider,
+  "charge.ts": guide("effect-workflows", "export const charge"),
+  "charging.ts": `import { Effect, Layer, Schema } from "effect"
+    import { HttpRouter, HttpServerResponse } from "effect/http"
+    import { Workflow } from "effect/workflow"
+    import { Functions } from "shoal"
+    import { charge } from "./charge.ts"
+    const Pay = Workflow.make("Pay", { payload: {}, error: Schema.String, idempotencyKey: () => "a" })
+    const route = HttpRouter.add("GET", "/", Effect.map(Effect.flip(Pay.execute({})), (error) => HttpServerResponse.text(error)))
+    const pay = Pay.toLayer(() => charge(process.env.SHOAL_SERVER + "/function/bank"))
+    export default Functions.run(Layer.merge(pay, route).pipe(Layer.provideMerge(Functions.layerWorkflows("FLOWS"))))`
+}, async ({ deploy }) => {
+  // The project's Effect is older than workflows need.
+  const links = `mkdir node_modules; ln -s ${root}/node_modules/effect node_modules/; ln -s ${root} node_modules/shoal`
+  const expected = { runtime: "worker", maxKb: 2500 } as const
+  await deploy(`${links}; shoal deploy bank.js; shoal deploy charging.ts --kv FLOWS`, tiny, expected)
+  expect(await get("charging")).toBe("declined")
+})
+
+example("moves a message that keeps failing to its dead-letter queue", {
+  "smtp.js": provider,
+  "mail/function.json": guide("queues", `"producers"`).replace(`"retryDelaySeconds": 60`, `"retryDelaySeconds": 0`),
+  "mail/index.ts": guide("queues", "export default")
+}, async ({ deploy, write }) => {
+  write({ "mail/index.ts": guide("queues", "export default").replace("delaySeconds: 30", "delaySeconds: 0") })
+  const mailUrl = "MAIL_URL=http://127.0.0.1:8080/function/smtp"
+  await deploy(`shoal deploy smtp.js; shoal deploy mail --env ${mailUrl}`, tiny, withFlows)
+  await post("mail", `"hello"`)
+  await site.expectLogged("smtp", /payment ..hello/)
+  await site.expectLogged("mail", "gave up on the message")
+})
 
 example("uploads only the key-value client of Shoal", {
   "package.json": `{ "devDependencies": { "shoal": "*" }, "scripts": { "start": "node server.js" } }`,
