@@ -27,6 +27,8 @@ export const clusters: ReadonlyArray<string> = [
   "KvBindings",
   // The manual's functions
   "GuideApps",
+  // The same workflows on Cloudflare's local engine
+  "WorkersWorkflows",
   // Failover
   "Cluster",
   "PausedMaster",
