@@ -88,14 +88,7 @@ export interface WorkflowStep {
   ): Promise<WorkflowStepEvent<Payload>>
 }
 
-/** The base of a workflow's class.
- *
- * @example
- * class Reminder extends WorkflowEntrypoint {
- *   async run(event: WorkflowEvent, step: WorkflowStep) {
- *     await step.sleep("wait", "1 day")
- *   }
- * } */
+/** The base of a workflow's class, which implements `run`. */
 export abstract class WorkflowEntrypoint<Env = unknown, Params = unknown> {
   protected readonly ctx: Context
   protected readonly env: Env
