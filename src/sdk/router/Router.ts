@@ -113,7 +113,7 @@ export interface Options {
   readonly stage?: string
   /** Whether the function runs workflows or consumes queues, so that a module needs no handler. */
   readonly hasJobs?: boolean
-  /** Not needed if the only path is `/*`, for every method. */
+  /** Omit it for a single catch-all route. */
   readonly makeTable?: typeof RouteTable.make
 }
 

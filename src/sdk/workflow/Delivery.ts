@@ -45,7 +45,7 @@ export const within = <A>(ms: number, promise: Promise<A>): Promise<A | undefine
   return Promise.race([promise, expiry.promise]).finally(() => clearTimeout(timer))
 }
 
-/** Records that a version has a workflow. A start does not wait long for the store, so this goes on in the background. */
+/** Records that a version has a workflow. If the store is slow, this finishes in the background. */
 export const register = (executions: Executions, version: string, workflow: string): Promise<void> => {
   const attempt = (left: number): Promise<void> =>
     executions.register(version, workflow).catch((error: unknown) => {

@@ -24,7 +24,7 @@ export interface Ended {
 export type Verdict = Execution.Pause | Ended
 
 /** A body's work outside the journal:
- * - `computing`: it goes on in the next turn of the event loop.
+ * - `computing`: it resumes on the next turn of the event loop.
  * - `external`: it awaits a promise or a callback.
  * - `background`: it may go on, as after a lock that another execution holds. */
 export type Work = "computing" | "external" | "background"

@@ -1,7 +1,7 @@
 /** The steps and waits that a body has asked for, and the order in which they get their stored outcomes.
  *
  * With unchanged code, each outcome is requested before its turn. After a deploy, one may never be, so the replay then
- * goes on with the earliest outcome that has been requested. */
+ * skips to the earliest requested outcome. */
 import * as History from "./History.ts"
 import type { Ledger } from "./Ledger.ts"
 

@@ -22,7 +22,7 @@ import * as Voter from "./Voter.ts"
 
 export type { Options, Term, Wait }
 
-/** What leases need from the member that runs them. */
+/** The member services that leases depend on. */
 export interface Host extends Link, Datagrams {
   /** The seeds that keep this member from founding a lease. See `SeedMajority`. */
   readonly awaitedSeeds: () => ReadonlyArray<string>

@@ -21,7 +21,7 @@ export interface JoinState {
   timer: number
 }
 
-/** What has been found at one of a seed's addresses. Invariant: `peer` and `self` are final. */
+/** The result of probing one seed address. Invariant: `peer` and `self` are final. */
 export interface Contact {
   readonly address: Member.Address
   readonly outcome: "peer" | "self" | "refused" | "silent"

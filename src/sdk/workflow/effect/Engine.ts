@@ -69,7 +69,7 @@ const addressOf = (workflow: string, id: string): Execution.Address => {
   return { workflow, id }
 }
 
-/** What a caller may learn about an execution. */
+/** The part of an execution that is visible to callers. */
 type Status = Partial<Pick<Execution.Execution, "cause" | "state">> & {
   readonly result?: Execution.Outcome | undefined
 }

@@ -13,7 +13,7 @@ export interface Interest {
 
 export const makeInterest = (): Interest => ({ listeners: 0, hasLost: false, derived: [] })
 
-/** What a race adds to `listeners`. */
+/** The number of listeners that one race registers. */
 const perRace = 2
 const rivals = new WeakMap<object, Array<Interest>>()
 
