@@ -2,6 +2,7 @@
 import { afterAll, beforeAll, expect, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import { DatabaseSync } from "node:sqlite"
 import { read, root } from "../../../src/build/docs/Repository.ts"
 import * as Site from "./Site.ts"
 
@@ -107,6 +108,13 @@ it("gets its timer back in a restore into an empty cluster, and continues there"
     expect([exitCode, stdout + stderr]).toEqual([0, expect.stringContaining("1 unfinished workflow execution")])
     const restored = target.cluster.node("n1")
     expect(await restored.json("/system/queues")).toMatchObject([{ function: "orders", waiting: 1, succeeded: 0 }])
+    // Listings hide a workflow's jobs, and the node has locked their file.
+    const copy = Path.join(target.cluster.folder, "jobs")
+    Fs.cpSync(Path.join(restored.dataDir, "jobs"), copy, { recursive: true })
+    using jobs = new DatabaseSync(Path.join(copy, "jobs.db"))
+    const timer = jobs.prepare("SELECT run_at FROM jobs").get()
+    const [waiting] = await list()
+    expect(Math.abs(Number(timer?.run_at) - Date.parse(waiting?.wakeAt ?? ""))).toBeLessThan(60_000)
 
     await restored.call("/function/sender/ship/c", { method: "POST" })
     await target.expectLogged("orders", "survey c")
