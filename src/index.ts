@@ -68,6 +68,8 @@ export * as NodeConfig from "./platform/config/NodeConfig.ts"
 export * as Job from "./sdk/effect/Job.ts"
 /** Typed values and counters in the key-value store. */
 export * as KvNamespace from "./sdk/effect/KvNamespace.ts"
+/** Effect's `SqlClient` on a function's SQL database. */
+export * as SqlDatabase from "./sdk/effect/SqlDatabase.ts"
 /** Runs a layer as a function, and calls functions with a typed client. */
 export * as Functions from "./sdk/Functions.ts"
 /** The types of a plain handler. */

@@ -28,6 +28,7 @@ export const embedded: Uses = { node: ["node/Node.ts"] }
 export const parts: Uses = {
   functions: ["sdk/Functions.ts", "sdk/effect/KvNamespace.ts"],
   kv: ["sdk/kv/Kv.ts"],
+  sql: ["sdk/sql/Sql.ts"],
   workflows: ["sdk/workflow/effect/Engine.ts"],
   plain: ["sdk/workflow/plain/Workflows.ts"],
   adminApi: ["platform/api/AdminApi.ts"],

@@ -5,6 +5,7 @@ export const library = [
   "src/index.ts",
   "src/platform/deploy/index.ts",
   "src/sdk/kv/index.ts",
+  "src/sdk/sql/index.ts",
   "src/sdk/workflow/plain/index.ts",
   "src/testing/index.ts"
 ]
@@ -24,6 +25,7 @@ export const executor = [
   "src/runtime/executor/ScriptMain.ts",
   "src/runtime/executor/KvClientMain.ts",
   "src/runtime/executor/ScanMain.ts",
+  "src/runtime/executor/SqlMain.ts",
   "src/runtime/executor/WatchdogMain.ts"
 ]
 /** The entry points of a handler's instance. Every file that they load adds to each cold start, so they share no chunks

@@ -14,7 +14,6 @@ import {
   ui,
   upgrade
 } from "./definitions/Cluster.ts"
-import { d1 } from "./definitions/D1.ts"
 import { domains } from "./definitions/Domains.ts"
 import { env } from "./definitions/Env.ts"
 import {
@@ -39,6 +38,7 @@ import { offsite } from "./definitions/Offsite.ts"
 import { schedules } from "./definitions/Schedules.ts"
 import { secret } from "./definitions/Secrets.ts"
 import { service } from "./definitions/Service.ts"
+import { sql } from "./definitions/Sql.ts"
 import { restart, run as runTask, start, stop, update } from "./definitions/Tasks.ts"
 import { context, login, logout, token } from "./definitions/Tokens.ts"
 import { volume } from "./definitions/Volumes.ts"
@@ -78,7 +78,7 @@ const command = Command.make("shoal").pipe(
     secret,
     volume,
     kv,
-    d1,
+    sql,
     versions,
     rollout,
     rollback,

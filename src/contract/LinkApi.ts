@@ -6,6 +6,7 @@ import type * as Executor from "./protocol/Executor.ts"
 import type * as JobLink from "./protocol/JobLink.ts"
 import type * as KvLink from "./protocol/KvLink.ts"
 import type * as Link from "./protocol/Link.ts"
+import type * as SqlLink from "./protocol/SqlLink.ts"
 import type * as TaskLink from "./protocol/TaskLink.ts"
 import type * as Warm from "./protocol/Warm.ts"
 import type { Search, UnsavedData } from "./UnsavedData.ts"
@@ -107,6 +108,8 @@ export interface GatewayApi {
   readonly draining: Notification
   /** `attempt` starts at 1. */
   readonly deliverJob: Request<{ readonly job: JobLink.Job; readonly attempt: number }, JobLink.Outcome>
+  /** Always responds. It retries by itself while the database changes its owner. */
+  readonly sql: Request<SqlLink.Request, SqlLink.Done | SqlLink.Failure>
   /** Canceling stops the task. */
   readonly task: Request<TaskLink.Request, TaskLink.Exit, TaskLink.Event>
   /** Responds once the data has been written, or with false if the task no longer reads it. */

@@ -8,9 +8,13 @@ import * as Manifest from "../contract/Manifest.ts"
 import * as KvLink from "../contract/protocol/KvLink.ts"
 import * as KvNames from "../contract/protocol/KvNames.ts"
 import * as Target from "../contract/protocol/Target.ts"
+import type { ClusterManager } from "../library/cluster/ClusterManager.ts"
+import * as FeatureLevel from "../library/cluster/state/FeatureLevel.ts"
 import { Catalog } from "../platform/catalog/Catalog.ts"
 import * as CatalogState from "../platform/catalog/CatalogState.ts"
+import * as FeatureCheck from "../platform/catalog/FeatureCheck.ts"
 import { Kv } from "../platform/kv/Kv.ts"
+import { LocalGateway } from "../platform/placement/LocalGateway.ts"
 import { DefaultServer } from "../sdk/DefaultServer.ts"
 import { Host, Platform } from "../sdk/effect/Platform.ts"
 import * as Enqueue from "../sdk/Enqueue.ts"
@@ -20,16 +24,21 @@ import * as Commits from "../sdk/kv/Commits.ts"
 import * as NodeBinding from "../sdk/kv/NodeBinding.ts"
 import * as Operations from "../sdk/kv/Operations.ts"
 import type * as Watch from "../sdk/kv/Watch.ts"
+import * as SqlBinding from "../sdk/sql/Binding.ts"
+import type { Database } from "../sdk/sql/Database.ts"
+import * as OwnDatabase from "../sdk/sql/OwnDatabase.ts"
 
 type Lookup = Effect.Effect<string, Operations.Failure>
 
-const findBinding = (catalog: Catalog["Service"], name: string, binding: string): Lookup =>
+const findBinding = (catalog: Catalog["Service"], name: string, binding: string, isDatabase = false): Lookup =>
   Effect.matchEffect(catalog.resolve(name, undefined), {
     onFailure: () => Effect.fail(Operations.failure("unbound", `the function ${name} is not deployed`)),
     onSuccess: (manifest) => {
       const namespaces = KvNames.byBinding(manifest)
       const found = namespaces.get(binding)
-      return found ? Effect.succeed(found) : Effect.fail(Operations.toFailure(Operations.unbound(namespaces.keys())))
+      return found !== undefined && KvNames.isDatabase(found) === isDatabase
+        ? Effect.succeed(found)
+        : Effect.fail(Operations.toFailure(Operations.unbound(namespaces.keys())))
     }
   })
 
@@ -62,6 +71,11 @@ const fetchWith = (token: string | undefined): typeof fetch => (url, init) => {
 const make = Effect.fnUntraced(function*(token: string | undefined) {
   const catalog = yield* Catalog
   const store = yield* Kv
+  const gateway = yield* LocalGateway
+  const checkSql = Effect.provideContext(
+    FeatureCheck.ensure(FeatureLevel.v10, "SQL"),
+    yield* Effect.context<Catalog | ClusterManager>()
+  )
   const server = yield* DefaultServer
   const runPromise = Effect.runPromiseWith(yield* Effect.context())
   const clock = yield* Clock.Clock
@@ -108,12 +122,28 @@ const make = Effect.fnUntraced(function*(token: string | undefined) {
     const lookup = name === null ? findNamespace(catalog, binding) : findBinding(catalog, name, binding)
     return NodeBinding.make(binding, { run: runIn(lookup), awaitChange: awaitIn(lookup) })
   })
+  const openDatabase = (name: string | undefined, binding: string): Database =>
+    SqlBinding.make(async (body) => {
+      const lookup = name === undefined ? Effect.succeed(binding) : findBinding(catalog, name, binding, true)
+      const namespace = await runPromise(Effect.orElseSucceed(lookup, () => ""))
+      if (!KvNames.isStore(namespace) || !KvNames.isDatabase(namespace)) return OwnDatabase.unbound(binding)
+
+      await runPromise(checkSql)
+      return SqlBinding.valueOf(await runPromise(gateway.sql({ namespace, kind: "query", body })))
+    })
   const queue = Enqueue.connect({ fetch: fetchWith(token), server: () => server })
   const platformOf = (name?: string) =>
-    Platform.of({ name, server, ...queue, kv: (binding) => open(JSON.stringify([name, binding])) })
+    Platform.of({
+      name,
+      server,
+      ...queue,
+      kv: (binding) => open(JSON.stringify([name, binding])),
+      sql: (binding) => openDatabase(name, binding)
+    })
   return Context.make(Platform, platformOf()).pipe(Context.add(Host, { platformOf }))
 })
 
 /** `token` is the node's local token, with which the host app may act as any function. */
-export const layer = (token: string | undefined): Layer.Layer<Host | Platform, never, Catalog | Kv> =>
-  Layer.effectContext(make(token))
+export const layer = (
+  token: string | undefined
+): Layer.Layer<Host | Platform, never, Catalog | ClusterManager | Kv | LocalGateway> => Layer.effectContext(make(token))

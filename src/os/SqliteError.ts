@@ -6,6 +6,7 @@ import * as SystemError from "./SystemError.ts"
 const codes = {
   error: 1,
   internal: 2,
+  readOnly: 8,
   corrupt: 11,
   full: 13,
   mismatch: 20,
@@ -16,7 +17,7 @@ const codes = {
 } as const
 
 /** Returns 0 for an error that did not come from SQLite. */
-const extendedCodeOf = (cause: unknown): number =>
+export const extendedCodeOf = (cause: unknown): number =>
   cause instanceof Error && "errcode" in cause ? Number(cause.errcode) : 0
 
 export const is = (cause: unknown, ...names: ReadonlyArray<keyof typeof codes>): boolean =>

@@ -16,6 +16,7 @@ import { DefaultServer } from "../sdk/DefaultServer.ts"
 import { Host, Platform } from "../sdk/effect/Platform.ts"
 import type { Enqueue } from "../sdk/Handler.ts"
 import type { Transactional } from "../sdk/kv/Namespace.ts"
+import type { Database } from "../sdk/sql/Database.ts"
 import * as ClockLink from "./functions/ClockLink.ts"
 import { MemoryNode } from "./functions/MemoryNode.ts"
 import type { FailedStep, JobRecord, LogLine, Options, Source, StepFault, StoreFault } from "./functions/Records.ts"
@@ -48,6 +49,8 @@ export interface Harness {
   readonly enqueue: Enqueue
   /** Opens a binding, or a namespace such as `shop/ORDERS`. */
   readonly kv: (name: string) => Transactional
+  /** Opens a binding under `"sql"`, or a database such as `shop/sql.DB`. It has had its migrations. */
+  readonly sql: (name: string) => Database
   /** Returns the virtual time, in milliseconds since the Unix epoch. */
   readonly now: () => number
   /** Runs everything that is due within a duration, such as `"3 days"` or a number of milliseconds. Rejects if jobs
@@ -61,7 +64,7 @@ export interface Harness {
   readonly logs: (filter?: Partial<LogLine>) => Array<LogLine>
   /** Runs a finished job again with the same ID, as a cluster can after a crash. */
   readonly redeliver: (id: string) => Promise<void>
-  /** Makes the functions' key-value operations fail. */
+  /** Makes the functions' key-value operations and SQL requests fail. */
   readonly failStore: (fault?: StoreFault) => void
   /** Makes the functions' Nth write, commit or `enqueue` from now on fail as `unavailable`, and by default all later ones. */
   readonly failStep: (step: number, fault?: StepFault) => FailedStep
@@ -112,10 +115,11 @@ const isListed = ({ isCancelled }: JobRecord, filter: Partial<JobRecord>): boole
 
 const toHarness = (node: MemoryNode): Harness => {
   const { gateway: { queue }, store, timeline } = node
-  const { enqueue, kv, server } = node.platformOf()
+  const { enqueue, kv, server, sql } = node.platformOf()
   return {
     enqueue,
     kv,
+    sql,
     now: timeline.now,
     fetch: (path, init) => {
       const url = node.gateway.serves(path) ? path : `${server}/function/${path.replace(/^\/(?:function\/)?/, "")}`

@@ -4,8 +4,8 @@ import * as Os from "node:os"
 import * as Export from "../../src/bundler/workerd/launcher/Export.ts"
 import * as Import from "../../src/bundler/workerd/launcher/Import.ts"
 import * as ReplayGuard from "../../src/bundler/workerd/launcher/ReplayGuard.ts"
-import * as Sql from "../../src/bundler/workerd/launcher/Sql.ts"
 import * as Staging from "../../src/bundler/workerd/launcher/Staging.ts"
+import * as Script from "../../src/sdk/sql/Script.ts"
 import * as Choices from "../cli/init/Choices.ts"
 
 const root = Fs.mkdtempSync(`${Os.tmpdir()}/shoal-`)
@@ -134,5 +134,5 @@ it("groups only statements that return nothing", () => {
     [`INSERT ${"f".repeat(40_000)}`],
     ["INSERT g"]
   ]
-  expect(Sql.group(groups.flat())).toEqual(groups)
+  expect(Script.group(groups.flat())).toEqual(groups)
 })

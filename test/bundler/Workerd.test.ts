@@ -10,10 +10,10 @@ import * as Gate from "../../src/bundler/workerd/gate/Gate.ts"
 import * as Invocations from "../../src/bundler/workerd/gate/Invocations.ts"
 import * as History from "../../src/bundler/workerd/launcher/History.ts"
 import * as Migrations from "../../src/bundler/workerd/launcher/Migrations.ts"
-import * as Sql from "../../src/bundler/workerd/launcher/Sql.ts"
 import * as Stores from "../../src/bundler/workerd/Stores.ts"
 import * as WorkerdLog from "../../src/runtime/executor/process/WorkerdLog.ts"
 import { restartFrame, WebSocketFrames } from "../../src/runtime/gateway/http/WebSocketFrames.ts"
+import * as Script from "../../src/sdk/sql/Script.ts"
 
 describe("Sql", () => {
   const pieces = [
@@ -38,21 +38,22 @@ describe("Sql", () => {
     return { below, noise: () => Array.from({ length: below(9) }, () => pieces[below(pieces.length)]).join("") }
   }
   const streamed = async (text: string, size: number) =>
-    (await Array.fromAsync(Sql.stream(text.match(new RegExp(`[^]{1,${size}}`, "g")) ?? []))).flat()
+    (await Array.fromAsync(Script.stream(text.match(new RegExp(`[^]{1,${size}}`, "g")) ?? []))).flat()
 
   it("finds the statements that SQLite does, however the text arrives", async () => {
     const database = new DatabaseSync(":memory:")
     database.exec("CREATE TABLE t (a)")
     for (let seed = 0; seed < 300; seed++) {
       const { below, noise } = seeded(seed)
-      const select = () => `SELECT ${Sql.quoteText(noise())} AS ${Sql.quoteName(noise())}, CASE 1 WHEN 1 THEN 1 END`
+      const select = () =>
+        `SELECT ${Script.quoteText(noise())} AS ${Script.quoteName(noise())}, CASE 1 WHEN 1 THEN 1 END`
       const statements = Array.from(
         { length: below(5) },
         () => below(2) ? select() : `create /*;*/ trigger a AFTER INSERT ON t BEGIN ${select()}; ${select()}; --\nend`
       )
       const text = `BEGIN;${statements.map((each) => `${each};-- ${noise().replaceAll("\n", "")}\n`).join("")}COMMIT;`
       for (const each of statements) expect(database.prepare(`${each}; SELECT 1`).sourceSQL).toBe(`${each};`)
-      expect(Sql.split(text), `seed ${seed}`).toEqual(statements)
+      expect(Script.split(text), `seed ${seed}`).toEqual(statements)
       expect(await streamed(text, 1 + below(20)), `seed ${seed}`).toEqual(statements)
     }
   })
@@ -66,14 +67,14 @@ describe("Sql", () => {
   })
 
   it("rejects input that ends early between two statements", async () => {
-    const read = (...chunks: Array<string>) => Array.fromAsync(Sql.stream(Sql.requireEnd(chunks, "--end")))
+    const read = (...chunks: Array<string>) => Array.fromAsync(Script.stream(Script.requireEnd(chunks, "--end")))
     expect((await read("SELECT 1;--e", "nd")).flat()).toEqual(["SELECT 1"])
     await expect(read("SELECT 1;")).rejects.toThrow("only part")
   })
 
   it("rejects an unfinished string, and a statement over the limit", async () => {
-    expect(() => Sql.split("SELECT 'a;")).toThrow("ends inside")
-    await expect(Array.fromAsync(Sql.stream([`'${"a".repeat(2 ** 24)}`]))).rejects.toThrow("exceeds")
+    expect(() => Script.split("SELECT 'a;")).toThrow("ends inside")
+    await expect(Array.fromAsync(Script.stream([`'${"a".repeat(2 ** 24)}`]))).rejects.toThrow("exceeds")
   })
 })
 
@@ -84,7 +85,7 @@ it("keeps the rows that refer to a table which a migration replaces", async () =
     Migrations.applyToFile(
       `${folder}/db`,
       "db",
-      scripts.map((sql, at) => ({ name: `m${at}`, statements: Sql.split(sql) }))
+      scripts.map((sql, at) => ({ name: `m${at}`, statements: Script.split(sql) }))
     )
   const rebuild = (
     where: string

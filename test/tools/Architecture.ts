@@ -38,7 +38,7 @@ const isIsolatedFrom = (from: string, to: string): boolean =>
 /** The folders that may use Node.js APIs. Everything else also runs in the simulator. */
 const platformFolders = [
   "os stored hooks settings member certificates/acme telemetry/otel config jobs/database upgrade/sources upgrade/drivers",
-  "kv/database bundler declaration backup/offsite health/host executor gateway node cli build sdk/kv sdk/router sdk/workflow/plain testing/functions"
+  "kv/database bundler declaration backup/offsite health/host executor gateway node cli build sdk/kv sdk/sql sdk/router sdk/workflow/plain testing/functions"
 ].join(" ").split(" ")
 
 /** The public modules that add replicated state to the cluster manager. */

@@ -53,6 +53,10 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   },
   "jobs": { fails: "A function has dead jobs, or its jobs are five minutes behind." },
   "key": { fails: "Nodes use different cluster keys, or a rotation is unfinished." },
+  "sql": {
+    fails: "A [SQL database](../functions/sql.md) is unavailable or damaged, or was full in the last 15 minutes.",
+    warns: "A request exceeded its time or memory in the last 15 minutes."
+  },
   "kv": {
     fails:
       "The [key-value store](../operations/kv-store.md) accepts no writes, has conflicts, or has no disk for a copy.",

@@ -44,7 +44,7 @@ export const classesOf = ({ exports, migrations }: Pick<WranglerConfig, "exports
 }
 
 /** Wrangler's order: by leading number, and then as text. */
-const compareMigrations = (a: string, b: string): number => {
+export const compareMigrations = (a: string, b: string): number => {
   const numberOf = (name: string): number => Number(/^\d+/.exec(name)?.[0] ?? Number.MAX_VALUE)
   const others = b.split("/")
   const at = a.split("/").findIndex((segment, index) => segment !== others[index])

@@ -85,16 +85,16 @@ export const parseLifetime = ({ expires, preview }: Flags): Effect.Effect<number
     : Effect.fail(usage(`--expires: expected a duration from 1s to 365d, such as 7d, or "never"`))
 }
 
-/** Two Workers may have a migration of the same name, so an answer about one must not reach the other. */
+/** Two databases may have a migration of the same name, so an answer about one must not reach the other. */
 export const checkMigrations = ({ functions }: Project.Project, flags: Flags): Effect.Effect<void, UsageError> => {
   const flag = givenIn(flags).find((name) => name === "markApplied" || name === "runMigrations")
-  const [first, second] = functions.filter(({ settings }) => settings.workerd !== undefined)
+  const [first, second] = functions.filter(({ settings }) => (settings.workerd ?? settings.sql) !== undefined)
   if (flag === undefined || first === undefined || second === undefined) return Effect.void
 
   const option = flagName(flag)
   return Effect.fail(
     usage(
-      `--${option} would apply to every Worker of the project: deploy the one that needs it, such as ${first.path}`
+      `--${option} would apply to every database of the project: deploy the one that needs it, such as ${first.path}`
     )
   )
 }

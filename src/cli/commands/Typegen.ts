@@ -49,6 +49,7 @@ const fieldsOf = Effect.fnUntraced(function*(directory: string, settings: Functi
     ...Object.keys(FunctionJson.bindingsOf(settings.kv)).map((name) =>
       [name, settings.transactions === false ? "Kv.Binding" : "Kv.Transactional"] as const
     ),
+    ...Object.keys(FunctionJson.bindingsOf(settings.sql)).map((name) => [name, "Sql.Database"] as const),
     ...Object.keys(settings.workflows ?? {}).map((name) => [name, "Workflows.Workflow"] as const),
     ...Object.keys(settings.queues?.producers ?? {}).map((name) => [name, "Workflows.Queue"] as const)
   ])

@@ -64,7 +64,7 @@ export const migrationFlags = {
   markApplied: texts({
     flag: "mark-applied",
     metavar: "FILE",
-    description: "Record the D1 migrations up to this one without running them; repeatable"
+    description: "Record the migrations up to this one without running them; repeatable"
   }),
-  runMigrations: toggle("run-migrations", "Run the pending D1 migrations even if they may have run before")
+  runMigrations: toggle("run-migrations", "Run the pending migrations even if they may have run before")
 }

@@ -55,7 +55,7 @@ export const runtime = (name: string, { command, options, plan = {}, reason, run
     `${name} runs as a ${kind} because ${reason}`,
     ...typeof command === "string" ? [`command: ${command}`] : [],
     ...Object.entries(options.kv ?? {}).filter(([name]) => !Declared.isImplied(name)).map(([name, to]) =>
-      `kv: ${name} (${KvNames.isPrivate(to) ? "private" : `shared as ${to}`})`
+      `${KvNames.isDatabase(to) ? "sql" : "kv"}: ${name} (${KvNames.isPrivate(to) ? "private" : `shared as ${to}`})`
     ),
     ...plan.environment === undefined ? [] : [`Wrangler environment: ${plan.environment}`],
     ...plan.stores ?? [],

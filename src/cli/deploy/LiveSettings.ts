@@ -145,7 +145,7 @@ export const toFields = (options: Options = {}): FunctionJson.Decoded => {
   const references = Object.entries(secrets ?? {}).map(([key, name]) => key === name ? name : `${key}=@${name}`)
   return {
     ...same,
-    ...kv && { kv: KvOption.toField(kv) },
+    ...kv && KvOption.toFields(kv),
     ...schedules.length > 0 && { schedule: schedules },
     ...secrets && { secrets: references },
     ...site?.spa === true && { spa: true }

@@ -3,7 +3,7 @@
 /** The type of each variable and binding. */
 export type Fields = ReadonlyMap<
   string,
-  "string" | "Kv.Binding" | "Kv.Transactional" | "Workflows.Workflow" | "Workflows.Queue" | "unknown"
+  "string" | "Kv.Binding" | "Kv.Transactional" | "Sql.Database" | "Workflows.Workflow" | "Workflows.Queue" | "unknown"
 >
 
 export const fileName = "shoal-env.d.ts"
@@ -19,7 +19,7 @@ export const format = (environments: ReadonlyArray<Fields>): string => {
   })
 
   const types = environments.flatMap((fields) => [...fields.values()])
-  const imports = ["Kv", "Workflows"].filter((name) => types.some((type) => type.startsWith(`${name}.`)))
+  const imports = ["Kv", "Sql", "Workflows"].filter((name) => types.some((type) => type.startsWith(`${name}.`)))
     .map((name) => `import type { ${name} } from "shoal/${name.toLowerCase()}"`)
   return [header, ...imports, "", "export interface Env {", ...lines, "}", ""].join("\n")
 }

@@ -7,7 +7,7 @@ type Groups = Readonly<Record<string, string>>
 const commands: Groups = {
   "GETTING STARTED": "init dev deploy logs ui",
   APPS: "functions projects update env restart stop start run invoke versions rollout rollback remove jobs schedules "
-    + "workflows domains cert secret volume kv d1 types",
+    + "workflows domains cert secret volume kv sql types",
   SERVERS: "machine status doctor alerts upgrade backup offsite restore service up",
   ACCESS: "login logout context token key",
   MEMBERSHIP: "members agent join leave forget handover tags event query simulate"
@@ -21,7 +21,7 @@ const functionFlags: Groups = {
   REQUESTS: "timeout body buffering keep-prefix affinity",
   SCALING: "concurrency instances min-instances single-instance placement idle group group-checks",
   "RELEASE COMMAND AND BACKGROUND PROCESSES": "release release-timeout process scale procfile no-web",
-  "D1 MIGRATIONS": "mark-applied run-migrations skip-snapshot",
+  "SQL MIGRATIONS": "mark-applied run-migrations skip-snapshot",
   "CANARY ROLLOUT": "share hold calls by-hand deadline",
   SCHEDULES: "schedule timezone schedule-path schedule-command missed missed-window overlap",
   JOBS: "job-attempts job-backoff job-concurrency callback-host",

@@ -1,6 +1,7 @@
 /** Prints the settings that keep the data or the jobs at which a project's deploy has stopped. */
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
 import { CommandError } from "../Failure.ts"
 import * as Target from "./Target.ts"
 
@@ -15,8 +16,8 @@ const decode = Schema.decodeUnknownOption(Schema.Array(Loss))
 const describe = (target: Target.Target, { binding, from, namespace, to }: typeof Loss.Type): string => {
   const [former, next] = [from, to].map((name) => name && Target.declaredName(target, name))
   if (namespace !== undefined) {
-    const kept = Target.declaredName(target, namespace)
-    const setting = `"kv": { "${binding ?? "<its new name>"}": "${kept}" }`
+    const kept = Target.declaredName(target, KvNames.fromDatabase(namespace))
+    const setting = `"${KvNames.isDatabase(namespace) ? "sql" : "kv"}": { "${binding ?? "<its new name>"}": "${kept}" }`
     return `To keep ${kept.replace("./", "")}, set ${setting} for ${
       next ?? "its function"
     }, with true for any other private binding.`

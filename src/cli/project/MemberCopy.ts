@@ -37,8 +37,8 @@ const ownFields = ({ environment, member }: MemberCopy): FunctionJson.Decoded =>
 export const usesWranglerDefaults = (copy: MemberCopy): boolean => ownFields(copy).workerd?.environment === undefined
 
 /** Finds a function, group or namespace whose copy would have too long a name. */
-export const findTooLong = ({ member: { name, settings: { group, kv } }, owner }: MemberCopy): string | undefined =>
-  [name, group, ...Object.values(FunctionJson.bindingsOf(kv))]
+export const findTooLong = ({ member: { name, settings }, owner }: MemberCopy): string | undefined =>
+  [name, settings.group, ...[settings.kv, settings.sql].flatMap((each) => Object.values(FunctionJson.bindingsOf(each)))]
     .filter((name) => typeof name === "string")
     .filter((name) => !KvNames.isFormer(name))
     .map((name) => ProjectNames.qualify(owner, name))
@@ -49,9 +49,10 @@ export const rename = (copy: MemberCopy): Project.Member => {
   const { environment, member, owner } = copy
   if (!member.declared.environments.has(environment)) return member
 
-  const { group, kv } = member.settings
+  const { group, kv, sql } = member.settings
   const fields = {
     kv,
+    sql,
     group: group && ProjectNames.qualify(owner, group),
     ...ownFields(copy),
     name: FunctionName.make(ProjectNames.qualify(owner, member.name))
@@ -63,7 +64,7 @@ export const rename = (copy: MemberCopy): Project.Member => {
 /** `kept` has the options that come from the copy's live version, whose namespaces have their final names. */
 const isolateOptions = (copy: MemberCopy, { kv, schedules, ...options }: Options, kept: Options = {}): Options => {
   const own = ownFields(copy)
-  const declared = FunctionJson.bindingsOf(own.kv)
+  const declared = FunctionJson.storesOf(own)
   const toNamespace = (to: string | true, binding: string): string | true =>
     KvNames.isPrivate(to) || Declared.isImplied(binding) || Object.hasOwn(declared, binding) ||
       kept.kv?.[binding] === to

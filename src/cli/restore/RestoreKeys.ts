@@ -1,12 +1,16 @@
-/** Previews and restores the key-value namespaces of a backup. Keys are added one by one, and none is ever deleted. */
+/** Previews and restores the key-value namespaces of a backup. Keys are added one by one, and none is ever deleted. A SQL
+ * database is replaced whole. */
 import * as Effect from "effect/Effect"
+import * as Exit from "effect/Exit"
 import * as Schema from "effect/Schema"
+import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Manifest from "../../contract/Manifest.ts"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
 import { pluralize } from "../../os/text/Phrase.ts"
 import { allNamespaces } from "../../platform/api/BackupSchemas.ts"
 import * as Snapshot from "../../platform/catalog/Snapshot.ts"
+import * as Lazy from "../../platform/lazy/Lazy.ts"
 import type { Entry } from "../../sdk/kv/BulkJson.ts"
 import * as Wire from "../../sdk/kv/Wire.ts"
 import * as KvUpload from "../client/KvUpload.ts"
@@ -15,6 +19,8 @@ import { CommandError, usage } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import type { Source } from "./RestoreSources.ts"
 import type { Job, NamespaceRow as Row, Results } from "./RestoreSteps.ts"
+
+const withDatabase = Lazy.fromImport(() => import("./RestoreDatabase.ts"))
 
 const maxHeadBytes = 16 * 1024
 const isHead = Schema.is(Schema.Struct({
@@ -29,10 +35,13 @@ export const parseTargets = Effect.fnUntraced(function*(given: ReadonlyArray<str
   if (skipsKv && given.length > 0) return yield* usage("pass either --namespace or --skip-kv")
   for (const text of given) {
     const [name = "", target = name] = text.split(/=(.*)/s)
-    if (![name, target].every(KvNames.isNamespace)) {
+    if (![name, target].every(KvNames.isStore)) {
       return yield* usage(
         `--namespace: expected NAME or NAME=NEW, where each is FUNCTION/BINDING or ${KvNames.sharedRule}`
       )
+    }
+    if (KvNames.isDatabase(name) !== KvNames.isDatabase(target)) {
+      return yield* usage(`--namespace ${text}: a database, such as sql.NAME, can be restored only as another database`)
     }
     if (targets.has(name) || [...targets.values()].includes(target)) {
       return yield* usage(`--namespace ${text}: name each source and each target only once`)
@@ -58,7 +67,9 @@ const boundIn = (source: Source): ReadonlyArray<string> => {
 /** Lists the targets of the namespaces that have transactions. */
 const listTransactional = (sources: ReadonlyArray<Source>, planned: ReadonlyArray<Row>): ReadonlyArray<string> => {
   const versions = sources.flatMap((source) => liveVersions(source, source.inventory.functions.keys()))
-  const used = new Set(versions.filter(KvNames.hasTransactions).flatMap(KvNames.namespacesOf))
+  const used = new Set(
+    versions.filter(KvNames.hasTransactions).flatMap(KvNames.namespacesOf).filter(KvNames.isNamespace)
+  )
   return planned.filter(({ name, outcome }) => used.has(name) && outcome !== "skipped for the conflict")
     .map(({ target }) => target)
 }
@@ -82,7 +93,7 @@ export const preview = Effect.fnUntraced(function*({ flags, server, sources, tar
     const outcome = isSkipped ? "skipped for the conflict" : flags.overwriteKeys === true ? "overwritten" : "restored"
     plan.namespaces.push({ name, target: targets.get(name) ?? name, outcome, keys })
   }
-  const namespace = saved[0]?.name
+  const namespace = saved.map(({ name }) => name).find(KvNames.isNamespace)
   if (namespace !== undefined) yield* KvUpload.make(server, { namespace, overwrite: false }, KvUpload.noCounts()).flush
   const omitted = [...new Set(sources.flatMap(boundIn))].filter((name) => !sources.some((_) => _.namespaces.has(name)))
   const gaps = omitted.length === 0 || flags.skipKv === true
@@ -111,22 +122,29 @@ const restoreFrom = Effect.fnUntraced(
   function*(server: URL, source: Source, planned: ReadonlyArray<Row>, into: Results) {
     const copies = new Map(source.inventory.namespaces.map(({ copy, name }) => [name, copy]))
     const rows = new Map(planned.map((row) => [copies.get(row.name), row]))
-    const begin = ({ outcome, ...rest }: Row) => {
+    const begin = Effect.fnUntraced(function*({ outcome, ...rest }: Row) {
       const row: Row & KvUpload.Counts = { ...rest, outcome: "partly restored", ...KvUpload.noCounts() }
       into.namespaces.push(row)
-      const upload = KvUpload.make(server, { namespace: row.target, overwrite: outcome === "overwritten" }, row)
-      return { row, upload, decode: makeDecoder() }
-    }
-    let current: ReturnType<typeof begin> | undefined
+      const target = { namespace: row.target, overwrite: outcome === "overwritten" }
+      const scope = yield* Scope.fork(yield* Effect.scope)
+      const report = { counts: row, warn: (message: string) => void into.warnings.push(message) }
+      const upload = KvNames.isDatabase(row.target)
+        ? yield* Scope.provide(withDatabase((_) => _.make(server, target, report)), scope)
+        : KvUpload.make(server, target, row)
+      return { row, scope, upload, decode: makeDecoder() }
+    })
+    let current: Effect.Success<ReturnType<typeof begin>> | undefined
     yield* Stream.runForEach(
       source.events,
       Effect.fnUntraced(function*(event) {
         if (event._tag !== "KvPart" && event._tag !== "Namespace") return undefined
         const wanted = rows.get((event._tag === "KvPart" ? event : event.saved).copy)
         if (wanted === undefined) return undefined
-        const { decode, row, upload } = current ??= begin(wanted)
+        current ??= yield* begin(wanted)
+        const { decode, row, scope, upload } = current
         if (event._tag === "KvPart") return yield* upload.add(decode(event.bytes))
         yield* upload.flush
+        yield* Scope.close(scope, Exit.void)
         if (row.written + row.kept + row.expired !== row.keys) {
           const message = `${source.path} is corrupt: ${row.name} does not have ${row.keys} keys`
           return yield* new CommandError({ reason: "corrupt", message, remedy: "Use another backup." })
@@ -136,7 +154,8 @@ const restoreFrom = Effect.fnUntraced(
         return undefined
       })
     )
-  }
+  },
+  Effect.scoped
 )
 
 export const restore = Effect.fnUntraced(function*({ server, sources }: Job, plan: Results, into: Results) {
@@ -169,8 +188,13 @@ export const progressOf = (plan: Results, done: Results): string => {
 export const labelOf = ({ name, target = name }: { readonly name: string; readonly target?: string }): string =>
   name === target ? name : `${name} as ${target}`
 
+const describe = (name: string, outcome: string, counts: KvUpload.Counts): string => {
+  if (!KvNames.isDatabase(name)) return `${outcome}: ${KvUpload.describe(counts, "--overwrite-keys")}`
+  return counts.kept === 0 ? outcome : "not restored: the database has rows (see --overwrite-keys)"
+}
+
 export const toCells = ({ expired = 0, kept = 0, keys, outcome, written, ...names }: Row): ReadonlyArray<string> => [
   labelOf(names),
   String(keys),
-  written === undefined ? outcome : `${outcome}: ${KvUpload.describe({ written, kept, expired }, "--overwrite-keys")}`
+  written === undefined ? outcome : describe(names.name, outcome, { written, kept, expired })
 ]

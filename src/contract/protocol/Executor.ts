@@ -9,6 +9,7 @@ import type { Options } from "../options/Options.ts"
 import type * as Group from "./Group.ts"
 import type { HeaderBlock } from "./HeaderBlock.ts"
 import type { MuxStream } from "./MuxStream.ts"
+import type * as SqlLink from "./SqlLink.ts"
 import type * as TaskLink from "./TaskLink.ts"
 import type { Mount } from "./Volume.ts"
 
@@ -291,11 +292,28 @@ export interface WorkReport {
   readonly finished: ReadonlyArray<string>
 }
 
+export interface DatabaseSpec {
+  readonly name: string
+  /** Leads the process to the database's keys. */
+  readonly env: Readonly<Record<string, string>>
+  readonly warn: (message: string) => void
+  /** Runs before the replies to the attempts that the process still had. Send it no more afterward. */
+  readonly onExit: (reason: ExitReason) => void
+}
+
+/** The process that has a SQL database open. */
+export interface Database {
+  /** Calls `done` exactly once. */
+  send(attempt: SqlLink.Attempt, body: Uint8Array, done: (reply: SqlLink.Reply) => void): void
+  stop(): Promise<unknown>
+}
+
 export interface Executor {
   /** Rejects with `StartError`. */
   start(spec: StartSpec): Promise<Instance>
   /** Starts a task. Tasks do not count as instances. */
   run(spec: TaskSpec): Promise<Task>
+  openDatabase(spec: DatabaseSpec): Promise<Database>
   /** The number of pre-warmed workers that are available for new instances. */
   readonly spares: number
   /** Tells the executor whether any deployed function could use a pre-warmed worker. */

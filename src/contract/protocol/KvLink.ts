@@ -112,6 +112,8 @@ export interface Commit {
   readonly checks: ReadonlyArray<Check>
   readonly writes: ReadonlyArray<Change>
   readonly claim?: Claim | undefined
+  /** Lets a database's commit exceed the limits by a margin, because even a deletion first adds to its log. */
+  readonly usesReserve?: boolean | undefined
 }
 
 /** Reads a key once its version differs from `version`, where null stands for a missing key. Without one, it reads at

@@ -1,7 +1,7 @@
 /** Names key-value bindings, their namespaces, and the variables that lead an instance to them. PURE. */
 
 /** Maps each binding to the name of a shared namespace, to `true` for a private one, or to `./NAME` for the private one
- * of the function's binding NAME. */
+ * of the function's binding NAME. A SQL database is a namespace whose own name starts with `sql.`. */
 export type Bindings = Readonly<Record<string, string | true>>
 
 export interface Version {
@@ -43,8 +43,30 @@ export const isShared = (name: string): boolean => /^[A-Za-z0-9][\w-]{0,62}$/.te
 export const isNamespace = (name: string): boolean =>
   isShared(name) || /^[a-z0-9][a-z0-9-]{0,62}\/[A-Za-z_]\w{0,99}$/.test(name)
 
+const databasePrefix = "sql."
+
+/** Whether a namespace holds a SQL database: `sql.NAME` if it is shared, and otherwise `FUNCTION/sql.BINDING`. It also
+ * recognizes a binding's `./sql.BINDING`. */
+export const isDatabase = (name: string | true): boolean => {
+  if (name === true || !name.includes(databasePrefix)) return false
+  const bare = fromDatabase(name)
+  return bare !== name && (isNamespace(bare) || isFormer(bare))
+}
+
+/** Converts the value of a binding under `"sql"` to its stored form. */
+export const toDatabase = (to: string | true, binding: string): string => {
+  if (to === true) return `./${databasePrefix}${binding}`
+  const at = to.indexOf("/") + 1
+  return to.slice(0, at) + databasePrefix + to.slice(at)
+}
+
+export const fromDatabase = (name: string): string => name.replace(/^([^/]+\/)?sql\./, "$1")
+
+/** Whether a name is that of a namespace or a database. */
+export const isStore = (name: string): boolean => isNamespace(name) || (isDatabase(name) && !isFormer(name))
+
 /** Whether a binding names the private namespace of another. It is relative, so it never reaches another function's. */
-export const isFormer = (to: string | true): boolean => to !== true && /^\.\/[A-Za-z_]\w{0,99}$/.test(to)
+export const isFormer = (to: string | true): boolean => to !== true && /^\.\/(?:sql\.)?[A-Za-z_]\w{0,99}$/.test(to)
 
 /** Returns the value that binds a function to one of its private namespaces. */
 export const toFormer = (namespace: string): string => `.${namespace.slice(namespace.indexOf("/"))}`
@@ -67,5 +89,9 @@ const namespaceOf = (name: string, binding: string, to: string | true): string =
 /** Returns the namespace of each binding. A private one is named `FUNCTION/BINDING`. */
 export const byBinding = ({ name, options }: Version): ReadonlyMap<string, string> =>
   new Map(Object.entries(options?.kv ?? {}).map(([binding, to]) => [binding, namespaceOf(name, binding, to)]))
+
+/** Lists the bindings that are SQL databases, with their namespaces. */
+export const databasesOf = (version: Version): ReadonlyArray<readonly [binding: string, namespace: string]> =>
+  [...byBinding(version)].filter(([, namespace]) => isDatabase(namespace))
 
 export const namespacesOf = (version: Version): ReadonlyArray<string> => [...byBinding(version).values()]

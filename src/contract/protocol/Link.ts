@@ -3,6 +3,7 @@ import type * as Manifest from "../Manifest.ts"
 import type * as Executor from "./Executor.ts"
 import type { Grant } from "./Grant.ts"
 import type * as Group from "./Group.ts"
+import type * as SqlLink from "./SqlLink.ts"
 
 export type Version = Manifest.Manifest
 
@@ -194,4 +195,6 @@ export interface Failure {
   readonly error: string
 }
 
-export type Troubles = Pick<NodeLoad, "cpuShortage" | "separations">
+export interface Troubles extends Pick<NodeLoad, "cpuShortage" | "separations"> {
+  readonly databases?: ReadonlyArray<SqlLink.Trouble> | undefined
+}

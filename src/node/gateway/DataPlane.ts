@@ -91,6 +91,7 @@ export const make = Effect.fnUntraced(function*(options: {
           spares: config.spares,
           compileCache: `${config.dataDir}/compile-cache`,
           unsavedDirectory: `${config.dataDir}/unsaved`,
+          scratchDirectory: `${config.dataDir}/folders`,
           clients: {
             keepAliveMs: config.keepAliveMs,
             fastHttp: config.fastHttp,

@@ -26,6 +26,7 @@ import { Jobs } from "../jobs/Jobs.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import { Kv } from "../kv/Kv.ts"
 import * as Lazy from "../lazy/Lazy.ts"
+import type { LocalGateway } from "../placement/LocalGateway.ts"
 import { Placer } from "../placement/Placer.ts"
 import { RolloutController } from "../rollout/RolloutController.ts"
 import type { Sealing } from "../secrets/Sealing.ts"
@@ -81,6 +82,7 @@ export type Services =
   | JobStore
   | Keys
   | Kv
+  | LocalGateway
   | Logs
   | Membership
   | Placer
@@ -97,6 +99,7 @@ const withKvData = Lazy.fromImport(() => import("./KvDataRoutes.ts"))
 const withOffsite = Lazy.fromImport(() => import("../backup/offsite/OffsiteSetup.ts"))
 const withProjects = Lazy.fromImport(() => import("./ProjectRoutes.ts"))
 const withSchedules = Lazy.fromImport(() => import("./ScheduleRoutes.ts"))
+const withSql = Lazy.fromImport(() => import("./SqlRoutes.ts"))
 const withWorkflows = Lazy.fromImport(() => import("./WorkflowRoutes.ts"))
 
 const workflows: AdminRouter.Handlers<Services> = {
@@ -121,6 +124,13 @@ const kvData: AdminRouter.Handlers<Services> = {
   "kvData.delete": (request) => withKvData((_) => _.remove(request)),
   "kvData.export": (request) => withKvData((_) => _.exportKeys(request)),
   "kvData.import": (request) => withKvData((_) => _.importKeys(request))
+}
+
+const sql: AdminRouter.Handlers<Services> = {
+  "sql.query": (request) => withSql((_) => _.query(request)),
+  "sql.migrate": (request) => withSql((_) => _.migrate(request)),
+  "sql.upload": (request) => withSql((_) => _.upload(request)),
+  "sql.replace": (request) => withSql((_) => _.replace(request))
 }
 
 const projects = (
@@ -198,6 +208,7 @@ export const make = Effect.fnUntraced(function*(
       ...JobRoutes.make(jobs, catalog.isRemoved),
       ...KvRoutes.make(kv),
       ...kvData,
+      ...sql,
       ...workflows,
       ...projects({ deployer, nodeVersion }),
       ...OffsiteRoutes.handlers,

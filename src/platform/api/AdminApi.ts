@@ -34,6 +34,7 @@ import { ProjectsGroup } from "./ProjectsGroup.ts"
 import * as ScheduleSchemas from "./ScheduleSchemas.ts"
 import * as Schemas from "./Schemas.ts"
 import { SecretsGroup } from "./SecretsGroup.ts"
+import { SqlGroup } from "./SqlGroup.ts"
 import * as TaskSchemas from "./TaskSchemas.ts"
 import * as VolumeSchemas from "./VolumeSchemas.ts"
 import { WorkflowsGroup } from "./WorkflowsGroup.ts"
@@ -44,6 +45,7 @@ export { KvGroup } from "./KvGroup.ts"
 export { OffsiteGroup } from "./OffsiteGroup.ts"
 export { ProjectsGroup } from "./ProjectsGroup.ts"
 export * from "./Schemas.ts"
+export { SqlGroup } from "./SqlGroup.ts"
 export { WorkflowsGroup } from "./WorkflowsGroup.ts"
 
 const { maxBodyBytes } = GossipSchemas
@@ -535,7 +537,9 @@ export class PageGroup extends HttpApiGroup.make("page").add(
 export class Api
   extends HttpApi.make("shoal").add(ClusterGroup).add(FunctionsGroup).add(ReleaseGroup).add(KeysGroup).add(PageGroup)
     .add(GossipGroup).add(SecretsGroup).add(DomainsGroup).add(TokensGroup).add(JobsGroup).add(CertificatesGroup)
-    .add(SchedulesGroup).add(VolumesGroup).add(OffsiteGroup).add(AlertsGroup).add(KvGroup).add(KvDataGroup)
+    .add(SchedulesGroup).add(VolumesGroup).add(OffsiteGroup).add(AlertsGroup).add(KvGroup).add(KvDataGroup).add(
+      SqlGroup
+    )
     .add(ProjectsGroup).add(WorkflowsGroup)
     .annotateMerge(
       OpenApi.annotations({

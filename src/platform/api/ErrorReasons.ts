@@ -71,6 +71,8 @@ export const reasons = {
   "release-decided": [409, ["admin"], false, "The upgrade's current phase does not allow this action."],
   "release-failed": [422, ["executor"], false, "The release command failed or timed out, so nothing was deployed."],
   "release-running": [409, ["admin"], false, "Another upgrade is in progress."],
+  "sql-failed": [422, ["admin"], false, "A SQL statement, a migration or an import failed."],
+  "not-empty": [409, ["admin"], false, "The database has rows, so it was not replaced."],
   "restart-failed": [422, ["executor"], false, "A replacement did not start, so the restart stopped."],
   "rollout-decided": [409, ["catalog"], false, "The rollout's current phase does not allow this action."],
   "engine-conflict": [409, ["admin"], false, "The key-value store's engine cannot be changed as requested."],

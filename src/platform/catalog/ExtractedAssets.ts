@@ -99,6 +99,15 @@ export const readText = Effect.fnUntraced(
   }
 )
 
+/** Like `readText`, by the file's path. Returns undefined if the bundle lacks it. */
+export const readFile = Effect.fnUntraced(function*(bundles: Bundles, digest: string, path: string) {
+  yield* bundles.ensure(digest)
+  const stored = yield* bundles.index(digest)
+  const index = stored && Result.getOrUndefined(yield* expand(bundles, stored))
+  const file = index?.files.find((each) => each.path === path)
+  return index && file && (yield* readText(bundles, index, file))
+})
+
 /** A worker runs in its extracted directory and could modify it, so its files are never shared with other versions. */
 const isWorker = ({ entry }: AssetIndex.Index): boolean => /\.[cm]?js$/.test(entry)
 

@@ -5,7 +5,7 @@ import type * as Manifest from "../../contract/Manifest.ts"
 import { planFile } from "../../contract/protocol/WorkerdLink.ts"
 import type { Bundles } from "./Bundles.ts"
 import * as CatalogState from "./CatalogState.ts"
-import { type Dependencies, expand, readText } from "./ExtractedAssets.ts"
+import { type Dependencies, readFile } from "./ExtractedAssets.ts"
 
 const Plan = Schema.fromJsonString(Schema.Struct({
   databases: Schema.Array(
@@ -14,11 +14,7 @@ const Plan = Schema.fromJsonString(Schema.Struct({
 }))
 
 const read = Effect.fnUntraced(function*(bundles: Bundles, digest: string) {
-  yield* bundles.ensure(digest)
-  const stored = yield* Effect.fromNullishOr(yield* bundles.index(digest))
-  const index = yield* Effect.fromResult(yield* expand(bundles, stored))
-  const file = yield* Effect.fromNullishOr(index.files.find(({ path }) => path === planFile))
-  const { databases } = yield* Schema.decodeEffect(Plan)(yield* readText(bundles, index, file))
+  const { databases } = yield* Schema.decodeUnknownEffect(Plan)(yield* readFile(bundles, digest, planFile))
   return new Set(databases.flatMap(({ migrations, name }) => migrations.map((each) => `${name}:${each.name}`)))
 })
 

@@ -44,14 +44,17 @@ export const select = (
   const limits = SettingChanges.merge(shared.limits ?? {}, own.limits ?? {})
   const derived = own.name ?? (baseName && `${baseName}-${name}`)
   if (derived !== undefined && !isName(derived)) return `the environment "${name}" needs a shorter "name"`
-  const inherited = own.kv === undefined ? FunctionJson.bindingsOf(base.kv) : {}
-  const unshared = Object.keys(inherited).filter((binding) => !KvNames.isPrivate(inherited[binding] ?? true))
+  const stores = (["kv", "sql"] as const).filter((field) => own[field] === undefined).map((field) => {
+    const inherited = FunctionJson.bindingsOf(base[field])
+    const unshared = Object.keys(inherited).filter((binding) => !KvNames.isPrivate(inherited[binding] ?? true))
+    const bindings = { ...inherited, ...Object.fromEntries(unshared.map((binding) => [binding, true] as const)) }
+    return { field, unshared, bindings }
+  }).filter(({ unshared }) => unshared.length > 0)
   const group = `${base.group}-${name}`
   const fields: Fields = {
     ...shared,
     ...base.group !== undefined && { group: isName(group) ? group : derived },
-    ...unshared.length > 0 &&
-      { kv: { ...inherited, ...Object.fromEntries(unshared.map((binding) => [binding, true] as const)) } },
+    ...Object.fromEntries(stores.map(({ bindings, field }) => [field, bindings])),
     ...own,
     name: derived,
     limits
@@ -64,8 +67,12 @@ export const select = (
   const notices = [
     unset.length > 0 &&
     `the ${name} environment does not inherit ${unset.join(", ")}. Set "env", "envFile" or "secrets" in it`,
-    unshared.length > 0 &&
-    `the ${name} environment gets a private namespace for ${unshared.join(", ")}. To share one, set "kv" in it`,
+    ...stores.map(({ field, unshared }) =>
+      `the ${name} environment gets a private ${field === "kv" ? "namespace" : "database"} for ${
+        unshared.join(", ")
+      }. ` +
+      `To share one, set "${field}" in it`
+    ),
     reused.length > 0 &&
     `the ${name} environment shares the secret ${reusedNames} with another. To give it its own, use VARIABLE=@NAME`
   ]

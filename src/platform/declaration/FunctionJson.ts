@@ -2,6 +2,7 @@
  *
  * Descriptions are Markdown, with links relative to `docs/functions`. */
 import * as Predicate from "effect/Predicate"
+import * as Record from "effect/Record"
 import * as Result from "effect/Result"
 import * as Schema from "effect/Schema"
 import * as Routing from "../../bundler/Routing.ts"
@@ -11,7 +12,8 @@ import { Options } from "../../contract/options/Options.ts"
 import * as Schedules from "../../contract/options/Schedules.ts"
 import { isName, nameRule } from "../../contract/options/Secrets.ts"
 import * as Tasks from "../../contract/options/Tasks.ts"
-import type * as KvNames from "../../contract/protocol/KvNames.ts"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
+import * as Script from "../../sdk/sql/Script.ts"
 import * as Declared from "../../sdk/workflow/plain/Declared.ts"
 import * as DomainPattern from "../domains/DomainPattern.ts"
 
@@ -266,6 +268,19 @@ const Queues = Schema.Struct({
   consumers: field(Schema.Record(Label, Consumer), "The queues that its `queue` handler reads.")
 })
 
+const Databases = stored.kv.schema.check(
+  Schema.makeFilter((bindings: KvNames.Bindings) =>
+    Object.values(bindings).some(KvNames.isDatabase) ? `expected names without "sql."` : undefined
+  )
+)
+const Migrations = Schema.Union([
+  Schema.NonEmptyString,
+  Schema.Struct({
+    directory: Schema.NonEmptyString.annotateKey({ description: "The directory." }),
+    table: field(Label, "The table that lists the applied migrations.", undefined, Script.defaultHistory)
+  })
+])
+
 /** The fields that an environment can override. */
 const Settings = Schema.Struct({
   name: field(Manifest.FunctionName, "The function's [name](deploying.md#names).", "name", { text: "from the path" }),
@@ -333,6 +348,16 @@ const Settings = Schema.Struct({
     "[Key-value bindings](kv.md): a list of private ones, or the shared namespace of each.",
     "kv"
   ),
+  sql: field(
+    Schema.Union([List(BindingName), Databases]),
+    "[SQL databases](sql.md): a list of private ones, or the shared database of each."
+  ),
+  migrations: field(
+    Schema.Union([Schema.NonEmptyString, Schema.Record(BindingName, Migrations)]),
+    "The directory of the database's [migrations](sql.md#migrations), or that of each binding.",
+    undefined,
+    { text: "`migrations` or `drizzle`" }
+  ),
   workflows: field(Schema.Record(BindingName, Workflow), "[Workflows](workflows.md), by the names of their bindings."),
   queues: field(Queues, "[Queues](queues.md) that the function sends to, or consumes."),
   domains: field(List(Domain), "The function's own [domains](domains.md).", "domain"),
@@ -377,6 +402,12 @@ export type Decoded = { readonly [Name in keyof typeof Decoded.Type]?: typeof De
 
 const isList = (kv: Decoded["kv"]): kv is ReadonlyArray<string> => Array.isArray(kv)
 
-/** Reads either form of the `kv` field. */
+/** Reads either form of the `kv` or `sql` field. */
 export const bindingsOf = (kv: Decoded["kv"] = []): KvNames.Bindings =>
   isList(kv) ? Object.fromEntries(kv.map((name) => [name, true])) : kv
+
+/** Returns the bindings of both fields, as a version stores them. */
+export const storesOf = ({ kv, sql }: Pick<Decoded, "kv" | "sql">): KvNames.Bindings => ({
+  ...bindingsOf(kv),
+  ...Record.map(bindingsOf(sql), KvNames.toDatabase)
+})

@@ -172,7 +172,14 @@ export const select = (
   if (routes !== undefined && main !== undefined) {
     throw errorAt(source, at("main"), `"main" cannot be combined with "routes": add a route with the path "/*"`)
   }
-  const problem = Declared.findProblem(selection.fields, FunctionJson.bindingsOf(selection.fields.kv))
+  const { env, kv, queues, sql, workflows } = selection.fields
+  const others = { ...env, ...FunctionJson.bindingsOf(kv), ...workflows, ...queues?.producers }
+  const taken = Object.keys(FunctionJson.bindingsOf(sql)).find((name) => Object.hasOwn(others, name))
+  if (taken !== undefined) {
+    throw errorAt(source, at("sql"), `${taken} is also a variable or another binding: rename one`)
+  }
+
+  const problem = Declared.findProblem(selection.fields, FunctionJson.bindingsOf(kv))
   if (problem !== undefined) throw errorAt(source, at(problem.includes("queue") ? "queues" : "workflows"), problem)
   if (blocked === undefined) return selection
   throw errorAt(

@@ -24,6 +24,7 @@ import * as FeatureCheck from "../catalog/FeatureCheck.ts"
 import { AdminDomain } from "../domains/AdminDomain.ts"
 import { Kv } from "../kv/Kv.ts"
 import * as Lazy from "../lazy/Lazy.ts"
+import { LocalGateway } from "../placement/LocalGateway.ts"
 import { Placer } from "../placement/Placer.ts"
 import { RolloutController } from "../rollout/RolloutController.ts"
 import * as RolloutRecord from "../rollout/RolloutRecord.ts"
@@ -37,6 +38,7 @@ import * as GroupDeploy from "./GroupDeploy.ts"
 import * as KvDeploy from "./KvDeploy.ts"
 import * as OriginDeploy from "./OriginDeploy.ts"
 import * as RolloutDeploy from "./RolloutDeploy.ts"
+import * as SqlDeploy from "./SqlDeploy.ts"
 import * as StartupError from "./StartupError.ts"
 import * as TaskDeploy from "./TaskDeploy.ts"
 import * as UnsavedCheck from "./UnsavedCheck.ts"
@@ -54,6 +56,7 @@ export type Dependencies =
   | ClusterManager
   | Digest.Digest
   | Kv
+  | LocalGateway
   | Placer
   | RolloutController
   | Secrets
@@ -111,7 +114,7 @@ export interface Validated {
 /** The remaining steps of a deploy, in order. */
 export interface Steps {
   readonly manifest: Manifest.Manifest
-  /** Prepares the volume and runs the release command, whose lock the scope holds. */
+  /** Prepares the volume, applies migrations, and runs the release command, whose lock the scope holds. */
   readonly release: (starter: StartupCheck.Starter | undefined) => Effect.Effect<void, AdminError.Failure, Scope.Scope>
   /** Checks that the version starts and keeps running. Its instance stays warm only if the scope succeeds. */
   readonly start: (
@@ -192,6 +195,7 @@ const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Se
   const owned = yield* gateEnvironment(yield* withOwner(requested))
   const { kept, removed, request: withSettings } = yield* OriginDeploy.resolve(owned)
   const { request: withVariables, warnings: overridden } = yield* DeployEnvironment.resolve(withSettings)
+  yield* SqlDeploy.validate(withVariables)
   yield* GroupDeploy.validate(withVariables, granted)
   const request = yield* VolumeDeploy.resolve(withVariables)
   const conflict = LocalPlacement.findConflict(name, request.options)
@@ -260,6 +264,7 @@ const stage = Effect.fnUntraced(function*(
 
   const release = Effect.fnUntraced(function*(starter: StartupCheck.Starter | undefined) {
     warnings.push(...yield* VolumeDeploy.prepare(placer, staged, { ...request, isLive: goesLive }))
+    yield* SqlDeploy.migrate(staged.manifest)
     if (starter !== undefined) yield* TaskDeploy.release(placer, staged.manifest)
   })
 
@@ -317,6 +322,7 @@ const pickDependencies = Context.pick(
   ClusterManager,
   Digest.Digest,
   Kv,
+  LocalGateway,
   Placer,
   RolloutController,
   Secrets,

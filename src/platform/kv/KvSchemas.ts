@@ -136,7 +136,8 @@ const Commit = Schema.TaggedStruct("Commit", {
   namespace: Schema.String,
   checks: Schema.Array(Schema.Struct({ key: Schema.String, version: Schema.NullOr(Schema.String) })),
   writes: Schema.Array(Single),
-  claim: Schema.optional(Schema.Struct({ id: Schema.String, ms: Schema.Finite, ageMs: Schema.Finite }))
+  claim: Schema.optional(Schema.Struct({ id: Schema.String, ms: Schema.Finite, ageMs: Schema.Finite })),
+  usesReserve: Schema.optional(Schema.Boolean)
 })
 export type Commit = typeof Commit.Type
 

@@ -8,6 +8,7 @@ import type { GatewayApi, GatewayLink } from "../../contract/LinkApi.ts"
 import type { CallHistogram } from "../../contract/protocol/CallHistogram.ts"
 import type { CallSample } from "../../contract/protocol/CallSample.ts"
 import type * as Link from "../../contract/protocol/Link.ts"
+import * as SqlLink from "../../contract/protocol/SqlLink.ts"
 import type * as Warm from "../../contract/protocol/Warm.ts"
 import { type Starter, type StartupChecks, unavailable } from "../../contract/StartupCheck.ts"
 import type * as UnsavedData from "../../contract/UnsavedData.ts"
@@ -96,6 +97,11 @@ export class Connection {
   /** Callers must apply a timeout. */
   findUnsaved(search: UnsavedData.Search): Effect.Effect<ReadonlyArray<string>> {
     return this.#request("unsaved", search, [])
+  }
+
+  /** The gateway limits how long a request takes. */
+  sql(request: SqlLink.Request): Effect.Effect<SqlLink.Done | SqlLink.Failure> {
+    return this.#request("sql", request, SqlLink.failure("unavailable", "the node is not serving calls"))
   }
 
   /** The gateway limits how long a move takes. */

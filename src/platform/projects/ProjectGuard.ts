@@ -133,7 +133,7 @@ const findRerouted = (states: States, after: Layout): ReadonlyArray<Succession> 
 }
 
 /** Returns the value of a binding that leads to a namespace which the same function has used. */
-const toSetting = (namespace: string): string => KvNames.isShared(namespace) ? namespace : KvNames.toFormer(namespace)
+const toSetting = (namespace: string): string => namespace.includes("/") ? KvNames.toFormer(namespace) : namespace
 
 const findReplacedKeys = Effect.fnUntraced(function*(successions: ReadonlyArray<Succession>) {
   const candidates = successions.filter(({ heirs }) => heirs.length > 0)
@@ -142,7 +142,9 @@ const findReplacedKeys = Effect.fnUntraced(function*(successions: ReadonlyArray<
   const counts = yield* ProjectData.countKeys
   const losses = new Map<string, Loss>()
   for (const { domain, heirs, isRename, old: { binding, function: from, namespace: name } } of candidates) {
-    const empty = heirs.filter(({ namespace }) => counts?.has(namespace) !== true)
+    // A binding cannot keep a database's data as keys, or the reverse.
+    const isAlike = (namespace: string): boolean => KvNames.isDatabase(namespace) === KvNames.isDatabase(name)
+    const empty = heirs.filter(({ namespace }) => counts?.has(namespace) !== true && isAlike(namespace))
     const namesakes = empty.filter((heir) => heir.binding === binding)
     const likely = namesakes.length > 0 ? namesakes : empty
     const [heir] = likely
@@ -166,7 +168,7 @@ const findReplacedKeys = Effect.fnUntraced(function*(successions: ReadonlyArray<
       message: `${move}the empty namespace ${fresh} would take the place of ${keys}`,
       ...domain && { domain },
       ...isGuess && { isGuess },
-      ...(from === heir.function || KvNames.isShared(name)) && { namespace: toSetting(name) },
+      ...(from === heir.function || !name.includes("/")) && { namespace: toSetting(name) },
       ...likely.length === 1 && { binding: heir.binding }
     })
   }

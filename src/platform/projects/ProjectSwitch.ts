@@ -53,9 +53,12 @@ export const start = Effect.fnUntraced(function*(moves: ReadonlyArray<Move>) {
   const { app = [], handler = [], release = [] } = Object.groupBy(moves, kindOf)
   const count = makeCounter("started", handler.length + app.length + release.length)
   // Ending each check at once lets its instance be evicted, so a project need not fit in memory.
-  const run = (move: Move) => Effect.all([move.release, Effect.scoped(move.start), count])
+  const check = (move: Move) => Effect.andThen(Effect.scoped(move.start), count)
+  const run = (move: Move) => Effect.andThen(move.release, check(move))
 
-  yield* Effect.forEach(handler, run, { concurrency, discard: true })
+  // A handler may start by reading a database that another one migrates.
+  yield* Effect.forEach(handler, (move) => move.release, { discard: true })
+  yield* Effect.forEach(handler, check, { concurrency, discard: true })
   yield* Effect.forEach(app, run, { concurrency: appConcurrency, discard: true })
   yield* Effect.forEach(release, run, { discard: true })
   yield* Effect.forEach(moves, ensureUntouched, { discard: true })

@@ -27,7 +27,7 @@ export const Create = Schema.Struct({
   secrets: names(matching(Secrets.isName, Secrets.nameRule)),
   domains: names(Schema.String.check(Schema.isMaxLength(300))),
   /** The key-value namespaces that the token may bind. With `functions` or `secrets`, the default is none. */
-  namespaces: names(matching(KvNames.isNamespace, "a shared namespace's name, or FUNCTION/BINDING")),
+  namespaces: names(matching(KvNames.isStore, "a shared namespace's name, or FUNCTION/BINDING")),
   /** Limits a `deploy` token to a project and its previews, in addition to any `functions`. */
   project: Schema.optionalKey(ProjectName),
   previewsOnly: Schema.optionalKey(Schema.Boolean),

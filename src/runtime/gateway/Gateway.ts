@@ -36,6 +36,7 @@ import type { Telemetry } from "./metrics/Telemetry.ts"
 import type * as PublicListeners from "./public/PublicListeners.ts"
 import * as Router from "./Router.ts"
 import type { LogMasks } from "./secrets/LogMasks.ts"
+import { SqlAccess } from "./sql/SqlAccess.ts"
 import type { TaskRelay } from "./tasks/TaskRelay.ts"
 import * as Unsealer from "./Unsealer.ts"
 import { ValueFeed } from "./ValueFeed.ts"
@@ -186,6 +187,7 @@ interface Parts extends Drain.Parts {
   readonly sweeper: Sweeper
   readonly cleanup: Cleanup
   readonly kv: KvAccess
+  readonly sql: SqlAccess
   readonly unsealer: Unsealer.Unsealer
   readonly masks?: LogMasks | undefined
   readonly hasOpenPorts?: boolean | undefined
@@ -196,13 +198,16 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const tuned: Tuning = { ...tuning, ...options.tuning }
   const metrics = new GatewayMetrics()
   const known: ControlState = { view: false, catalog: false, executor: false, epoch: 0, members: [] }
-  const onSilent = (node: string): void => dispatcher.forwarder.rerouteFrom(node)
+  const onSilent = (node: string): void => {
+    dispatcher.forwarder.rerouteFrom(node)
+    sql.router?.onSilent(node)
+  }
   const sweeper: Sweeper = new Sweeper({ ...clock, everyMs: tuned.sweepMs, sweep: (ms) => sweep(parts, ms) })
   const { hello, peers, warn } = makePeers(options, { clock, known, metrics, onSilent, sweeper, tuned })
   const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
   const values = new ValueFeed()
   const unsealer = new Unsealer.Unsealer(values, options.sealingKeys)
-  const kv = new KvAccess({ link, clock, log, listen: options.listen })
+  const { kv, sql } = makeStores(options, { clock, metrics, peers, hasLeft: () => dispatcher.hasLeft })
   const dispatcher: Dispatcher = new Dispatcher({
     ...tuned,
     kv,
@@ -230,10 +235,11 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     dispatcher,
     versionOf: (version) => router.functions.versions.get(version),
     metrics,
+    onSql: (stream, head) => sql.accept(stream, head),
     onLeaving: (from, confirm) => peers.leave(from, confirm),
     onInvalid: (reason, from) => warn("rejected a data connection", { reason, from })
   })
-  const read = () => gauges({ dispatcher, executor, routes, peers, connectionLimit })
+  const read = () => gauges({ dispatcher, executor, routes, peers, connectionLimit, sql })
   const router = new Router.Router({
     ...options.clients,
     ...tuned,
@@ -256,8 +262,31 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const connectionLimit = new ConnectionLimit({ ...options.clients, ...clock, server: router.server, metrics, log })
   const listeners = new Listeners({ ...options, server: router.server, admit: (each) => connectionLimit.admit(each) })
   options.telemetry?.measure(() => metrics.families(read()))
-  const parts = { ...clock, router, connectionLimit, metrics, listener, listeners, dispatcher, peers, link, log, kv }
+  const parts = {
+    ...clock,
+    router,
+    connectionLimit,
+    metrics,
+    listener,
+    listeners,
+    dispatcher,
+    peers,
+    link,
+    log,
+    kv,
+    sql
+  }
   return { ...parts, known, sweeper, cleanup: makeCleanup(parts), unsealer, masks: options.masks }
+}
+
+/** Instances reach their databases through the store's listener, and a database's process reaches its keys there. */
+const makeStores = (
+  { executor, link, listen, log, self }: Options,
+  parts: Pick<Parts, "metrics" | "peers"> & { readonly clock: Clock.Clock; readonly hasLeft: () => boolean }
+): Pick<Parts, "kv" | "sql"> => {
+  const kv: KvAccess = new KvAccess({ link, clock: parts.clock, log, listen, query: (request) => sql.run(request) })
+  const sql = new SqlAccess({ ...parts, executor, kv, log, self: self.id })
+  return { kv, sql }
 }
 
 /** Lists everything that the gateway frees after a removal. */
@@ -329,7 +358,7 @@ interface ControlState {
 }
 
 const makeHandlers = (
-  { cleanup, dispatcher, hasOpenPorts = false, known, masks, metrics, peers, router }: Parts
+  { cleanup, dispatcher, hasOpenPorts = false, known, masks, metrics, peers, router, sql }: Parts
 ): Channel.Handlers<Omit<GatewayApi, "kvLease">> => {
   const { moves } = dispatcher
   const isKnown = (version: string) => router.functions.versions.has(version)
@@ -345,7 +374,7 @@ const makeHandlers = (
   return {
     sync: (_, reply) => reply.end(true),
     measure: (_, reply) => reply.end(capacity.measure()),
-    troubles: (_, reply) => reply.end(capacity.listTroubles()),
+    troubles: (_, reply) => reply.end({ ...capacity.listTroubles(), databases: sql.router?.troubles }),
     samples: (_, reply) => reply.end(dispatcher.local.work.takeSamples(dispatcher.pools.values())),
     totals: (names, reply) => reply.end(metrics.functions.read(names)),
     reserve: (reserved) => capacity.reserve(reserved),
@@ -360,12 +389,14 @@ const makeHandlers = (
     startupCheck: (request, reply) => void startupProbe.begin(request, reply),
     deliverJob: ({ attempt, job }, { end }) =>
       router.withJobs((jobs) => jobs.delivery.deliver({ job, attempt, report: end })),
+    sql: (request, { end }) => void sql.run(request).then(end),
     task: (request, reply) => void loadTasks().then((relay) => relay.start(request, reply)),
     taskInput: (input, { end }) => void loadTasks().then((relay) => relay.write(input)).then(end),
     view: (view) => {
       known.view = true
       known.epoch = view.epoch
       peers.update(view.members)
+      sql.router?.onMembers()
       known.members = view.members
       moves.onMembers(view.members)
       dispatcher.checkPinned()
@@ -431,7 +462,7 @@ const sweep = ({ connectionLimit, dispatcher, now, peers }: Drain.Parts, elapsed
 }
 
 const gauges = (
-  of: Pick<Parts, "dispatcher" | "peers" | "connectionLimit"> & {
+  of: Pick<Parts, "dispatcher" | "peers" | "connectionLimit" | "sql"> & {
     readonly executor: Executor.Executor
     readonly routes: RouteCache.RouteCache
   }
@@ -451,6 +482,7 @@ const gauges = (
     spares: of.executor.spares,
     routes: RouteCache.size(of.routes),
     peers: of.peers.connections,
+    databases: of.sql.router?.processes,
     clients: of.connectionLimit.clients,
     spool: of.dispatcher.spool
   }
@@ -506,7 +538,7 @@ const startServing = async (parts: Parts, { bound, data, http, publicListeners }
         connectionLimit.closeAll()
         peers.close()
         link.close()
-        await Promise.all([listener.close(), parts.kv.close()])
+        await Promise.all([listener.close(), parts.kv.close(), parts.sql.close()])
       })()
       return closed
     }

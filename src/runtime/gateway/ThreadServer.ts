@@ -35,6 +35,7 @@ export interface Settings extends Pick<Gateway.Options, "http" | "public" | "has
   readonly compileCache?: string | undefined
   /** The directory for the data that apps leave outside their volumes. */
   readonly unsavedDirectory?: string | undefined
+  readonly scratchDirectory?: string | undefined
   /** Secret cluster keys, primary first. Undefined in an unencrypted cluster. */
   readonly keys: ReadonlyArray<KeyCopy> | undefined
   /** The keys that decrypt secrets in `shoal dev`, where there are no cluster keys. */
@@ -156,6 +157,7 @@ class ThreadServer {
       this.#executor ??= this.#makeExecutor(spares)
       if (rest.compileCache !== undefined) this.#executor.useCompileCache(rest.compileCache)
       this.#executor.unsavedDirectory = rest.unsavedDirectory
+      if (rest.scratchDirectory !== undefined) this.#executor.scratchDirectory = rest.scratchDirectory
       if (telemetry !== undefined) this.#telemetry = await this.#export(telemetry)
       this.#gateway = await Gateway.makeGateway({
         http,

@@ -8,6 +8,7 @@ import type * as RouterLink from "../../contract/protocol/RouterLink.ts"
 import { DefaultServer } from "../DefaultServer.ts"
 import * as Enqueue from "../Enqueue.ts"
 import * as Binding from "../kv/Binding.ts"
+import * as OwnDatabase from "../sql/OwnDatabase.ts"
 import * as Files from "./Files.ts"
 import { Platform } from "./Platform.ts"
 import * as Reporting from "./Reporting.ts"
@@ -24,7 +25,7 @@ export const make = (instance: RouterLink.Instance | undefined): Context.Context
   const defaults = Reporting.services.pipe(
     Context.merge(Files.make()),
     Context.merge(Context.isContext(instance?.services) ? instance.services : Context.empty()),
-    Context.add(Platform, { name: instance?.name, server, kv, ...queue })
+    Context.add(Platform, { name: instance?.name, server, kv, sql: OwnDatabase.open, ...queue })
   )
   return Context.add(defaults, Defaults, defaults)
 }

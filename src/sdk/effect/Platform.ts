@@ -2,8 +2,9 @@
 import * as Context from "effect/Context"
 import type { Cancel, Enqueue } from "../Handler.ts"
 import type { Transactional } from "../kv/Namespace.ts"
+import type { Database } from "../sql/Database.ts"
 
-/** Gives access to the cluster's store and job queue. `Job`, `KvNamespace` and `KvStore` are built on it. */
+/** Gives access to the cluster's store and job queue. `Job`, `KvNamespace`, `KvStore` and `SqlDatabase` are built on it. */
 export class Platform extends Context.Service<Platform, {
   /** The function that the code runs as, if any. */
   readonly name: string | undefined
@@ -11,6 +12,8 @@ export class Platform extends Context.Service<Platform, {
   readonly server: string
   /** Opens one of the function's bindings. Without a function, it opens a namespace, such as `shop/ORDERS`. */
   readonly kv: (binding: string) => Transactional
+  /** Opens one of the function's SQL databases. Without a function, it opens one by name, such as `shop/sql.DB`. */
+  readonly sql: (binding: string) => Database
   /** The same as `context.enqueue`. */
   readonly enqueue: Enqueue
   /** The same as `context.cancel`. */

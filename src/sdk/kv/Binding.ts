@@ -239,7 +239,7 @@ export const share = <A extends Namespace.Binding>(create: (name: string) => A):
 /** Copies one of the running function's bindings. */
 export const findOwn = (name: string): Namespace.Transactional | undefined => {
   const bindings = Reflect.get(process, RouterLink.bindings)?.("pristine") ?? {}
-  return Object.hasOwn(bindings, name) ? copy(bindings[name]) : undefined
+  return Object.hasOwn(bindings, name) && "get" in bindings[name] ? copy(bindings[name]) : undefined
 }
 
 /** Returns extensions that fail when they are used. */

@@ -184,7 +184,7 @@ export const assemble = (
   if (head._tag === "Put") return Object.assign(head, { value })
   if (head._tag !== "Commit") return head
   try {
-    return decode(head.namespace, value, now())
+    return { ...head, ...decode(head.namespace, value, now()) }
   } catch (error) {
     return Operations.toFailure(error)
   }

@@ -1,5 +1,6 @@
 /** Builds and validates key-value operations, for the binding and the gateway alike. Invalid input throws `KvError`. */
 import * as KvLink from "../../contract/protocol/KvLink.ts"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
 import { type Code, KvError } from "./KvError.ts"
 import type { Lifetime, ListOptions, Page } from "./Namespace.ts"
 
@@ -7,7 +8,7 @@ import type { Lifetime, ListOptions, Page } from "./Namespace.ts"
 export type Head =
   | Exclude<KvLink.Operation, KvLink.Put | KvLink.Commit>
   | Omit<KvLink.Put, "value">
-  | Pick<KvLink.Commit, "_tag" | "namespace">
+  | Pick<KvLink.Commit, "_tag" | "namespace" | "usesReserve">
 
 export interface Failure extends Omit<KvLink.Failure, "reason"> {
   readonly reason: Code
@@ -106,7 +107,8 @@ export const parse = (fields: Fields, namespace: string, size: number): Head => 
   const { _tag, after, by, ifVersion: version, limit, maxBytes = smallBytes, prefix } = fields
   if (_tag === "Commit") {
     checkSize("the transaction's JSON", size, maxCommitBytes)
-    return { _tag, namespace }
+    const usesReserve = fields["usesReserve"] === true && KvNames.isDatabase(namespace)
+    return usesReserve ? { _tag, namespace, usesReserve } : { _tag, namespace }
   }
 
   checkSize("the value", size, _tag === "Put" ? KvLink.maxValueBytes : 0)

@@ -34,7 +34,8 @@ export const install = (): void => {
   for (const binding of Object.values<object>(Reflect.get(process, RouterLink.bindings)?.() ?? {})) {
     for (const [name, convert] of Object.entries(conversions)) {
       const method = Adapter.methodOf(binding, name)
-      Reflect.set(binding, name, async (...values: Values) => method?.(...convert(values)))
+      // A database has none of these methods.
+      if (method !== undefined) Reflect.set(binding, name, async (...values: Values) => method(...convert(values)))
     }
   }
 }

@@ -184,12 +184,10 @@ export class Instance implements Globals.Ambient {
     const env = { ...this.env }
     const namespaces = [...KvNames.byBinding(this.version)]
     const quota = new Watch.Quota(this.version.limits.memoryMb)
-    Bindings.provide(
-      env,
-      Object.fromEntries(
-        namespaces.map(([key, to]) => [key, this.#host.store.open(to, this.version, this.#drain.signal, quota)])
-      )
-    )
+    const { store } = this.#host
+    const open = (to: string): object =>
+      KvNames.isDatabase(to) ? store.openDatabase(to, true) : store.open(to, this.version, this.#drain.signal, quota)
+    Bindings.provide(env, Object.fromEntries(namespaces.map(([key, to]) => [key, open(to)])))
     Disposal.open(name, { onStop: (dispose) => void this.#disposers.push(dispose), services: this.#makeServices() })
 
     // A test runner may take any time to compile a module. A bundle is compiled already, and its top level may sleep.

@@ -6,6 +6,9 @@ import type { Platform } from "../../sdk/effect/Platform.ts"
 import * as Enqueue from "../../sdk/Enqueue.ts"
 import * as Binding from "../../sdk/kv/Binding.ts"
 import type { Transactional } from "../../sdk/kv/Namespace.ts"
+import * as SqlBinding from "../../sdk/sql/Binding.ts"
+import type { Database } from "../../sdk/sql/Database.ts"
+import { SqlError } from "../../sdk/sql/SqlError.ts"
 import * as RealmGlobals from "./bundle/RealmGlobals.ts"
 import * as Globals from "./Globals.ts"
 import { type Host, Instance } from "./Instance.ts"
@@ -71,6 +74,7 @@ export class MemoryNode {
 
   async #start(): Promise<this> {
     try {
+      await this.store.prepareDatabases(Array.from(this.#instances.values(), ({ version }) => version))
       for (const instance of this.#instances.values()) {
         if (!instance.version.isLazy) await this.timeline.waitFor(instance.start())
       }
@@ -111,19 +115,30 @@ export class MemoryNode {
     const versions = (name === undefined ? [...this.#instances.values()] : [this.find(name)]).map(({ version }) =>
       version
     )
-    const kv = (wanted: string): Transactional => {
+    const find = (wanted: string, field: "kv" | "sql"): { readonly namespace: string } | string => {
       const declared = versions.flatMap((version) => [...KvNames.byBinding(version)])
+        .filter(([, namespace]) => KvNames.isDatabase(namespace) === (field === "sql"))
       const matches = new Set(declared.flatMap((pair) => pair.includes(wanted) ? [pair[1]] : []))
       const [namespace] = matches
-      if (namespace !== undefined && matches.size === 1) return this.#open(namespace)
-
-      const message = namespace === undefined
-        ? `there is no binding ${wanted}: add it to "kv" in the function's settings`
+      if (namespace === undefined) {
+        return `there is no binding ${wanted}: add it to "${field}" in the function's settings`
+      }
+      return matches.size === 1
+        ? { namespace }
         : `${wanted} may mean ${[...matches].join(" or ")}: use that name, or provide Functions.layerAs`
-      return Binding.unbound(wanted, message)
+    }
+    const kv = (wanted: string): Transactional => {
+      const found = find(wanted, "kv")
+      return typeof found === "string" ? Binding.unbound(wanted, found) : this.#open(found.namespace)
+    }
+    const sql = (wanted: string): Database => {
+      const found = find(wanted, "sql")
+      return typeof found === "string"
+        ? SqlBinding.make(() => Promise.reject(new SqlError("unbound", found)))
+        : this.store.openDatabase(found.namespace, false)
     }
     const queue = Enqueue.connect({ server: () => server, fetch: this.fetch })
-    return { name: versions.length === 1 ? versions[0]?.name : undefined, server, kv, ...queue }
+    return { name: versions.length === 1 ? versions[0]?.name : undefined, server, kv, sql, ...queue }
   }
 
   async restart(name: string, handler: object | undefined): Promise<void> {
@@ -138,11 +153,11 @@ export class MemoryNode {
   }
 
   close(): Promise<void> {
-    return this.#closing ??= this.#stop().finally(() => {
+    return this.#closing ??= this.#stop().finally(async () => {
       this.store.isClosed = true
       this.#network.isClosed = true
       for (const restore of this.#restores) restore()
-      return this.gateway.close()
+      await Promise.all([this.gateway.close(), this.store.databases?.close()])
     })
   }
 

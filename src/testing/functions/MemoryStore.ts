@@ -1,6 +1,7 @@
 /** The key-value store on a table in memory. `Draft` and `Listing` decide each result, as they do on a node. */
 import * as KvLink from "../../contract/protocol/KvLink.ts"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
+import type * as SqlLink from "../../contract/protocol/SqlLink.ts"
 import { Draft } from "../../platform/kv/database/Draft.ts"
 import * as Listing from "../../platform/kv/database/Listing.ts"
 import * as Rows from "../../platform/kv/database/Rows.ts"
@@ -16,6 +17,12 @@ import type * as Namespace from "../../sdk/kv/Namespace.ts"
 import * as NodeBinding from "../../sdk/kv/NodeBinding.ts"
 import * as Operations from "../../sdk/kv/Operations.ts"
 import type * as Watch from "../../sdk/kv/Watch.ts"
+import * as SqlBinding from "../../sdk/sql/Binding.ts"
+import type { Database } from "../../sdk/sql/Database.ts"
+import * as OwnDatabase from "../../sdk/sql/OwnDatabase.ts"
+import type { Plans } from "../../sdk/sql/Plans.ts"
+import { SqlError } from "../../sdk/sql/SqlError.ts"
+import type { MemoryDatabases } from "./MemoryDatabases.ts"
 import { MemoryWaiters } from "./MemoryWaiters.ts"
 import type { StoreFault } from "./Records.ts"
 import { Steps } from "./Steps.ts"
@@ -104,6 +111,8 @@ const changesData = (operation: KvLink.Operation): boolean => {
 export class MemoryStore {
   fault: StoreFault | undefined
   isClosed = false
+  /** Set if any function has one. */
+  databases: MemoryDatabases | undefined
   readonly steps = new Steps()
   readonly #timeline: Timeline
   readonly #table: MemoryTable
@@ -151,6 +160,44 @@ export class MemoryStore {
       now: this.#timeline.now,
       callSignal: Bindings.callSignal
     })
+  }
+
+  /** Like `open`, for a SQL database. Each request that changes it is one step. */
+  openDatabase(namespace: string, isFunction: boolean): Database {
+    return SqlBinding.make(async (body) => {
+      if (++this.#operations % operationsPerTurn === 0) await new Promise<void>(this.#timeline.soon)
+      const request = { namespace, kind: "query", body } as const
+      const databases = this.databases
+      if (databases === undefined) return OwnDatabase.unbound(namespace)
+      if (!isFunction) return databases.send(request)
+      if (this.isClosed) return new Promise(() => {})
+
+      const statements: ReadonlyArray<SqlLink.Statement> = JSON.parse(Buffer.from(body).toString())
+      const isRead = statements.every(([sql]) => /^\s*select\b/i.test(sql))
+      const operation = { _tag: isRead ? "Get" : "Put", namespace, key: "", value: body } as const
+      const fault = (isRead ? undefined : this.steps.take()) ?? this.#takeFault(operation)
+      if (fault === undefined) return databases.send(request)
+      if (fault.applied === true) await databases.send(request)
+      throw new SqlError(fault.code ?? "unavailable", "the test has made the store fail")
+    })
+  }
+
+  /** Creates the versions' databases, and applies their migrations. */
+  async prepareDatabases(versions: ReadonlyArray<KvNames.Version & { readonly plans?: Plans }>): Promise<void> {
+    if (!versions.some((version) => KvNames.databasesOf(version).length > 0)) return
+
+    const { MemoryDatabases } = await import("./MemoryDatabases.ts")
+    const run: Run = async (head, value) => {
+      const operation = Commits.assemble(head, value, this.#timeline.now)
+      return operation._tag === "Failure" ? operation : this.#apply(operation)
+    }
+    this.databases = new MemoryDatabases(run, this.#timeline.now)
+    for (const version of versions) {
+      for (const [binding, namespace] of KvNames.databasesOf(version)) {
+        const plan = version.plans?.[binding]
+        if (plan !== undefined) await this.databases.migrate(namespace, plan)
+      }
+    }
   }
 
   #takeFault(head: KvLink.Operation): StoreFault | undefined {

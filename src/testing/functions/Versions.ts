@@ -9,15 +9,18 @@ import * as FileTree from "../../bundler/FileTree.ts"
 import * as DefaultEnv from "../../contract/DefaultEnv.ts"
 import * as Manifest from "../../contract/Manifest.ts"
 import * as Schedules from "../../contract/options/Schedules.ts"
+import { plansFile } from "../../contract/protocol/SqlLink.ts"
 import type { Built, Files } from "../../platform/declaration/BuildReport.ts"
 import * as FunctionJson from "../../platform/declaration/FunctionJson.ts"
 import * as Members from "../../platform/declaration/Members.ts"
+import * as Migrations from "../../platform/declaration/Migrations.ts"
 import * as Project from "../../platform/declaration/Project.ts"
 import * as SettingsFile from "../../platform/declaration/SettingsFile.ts"
 import type * as JobPolicy from "../../platform/jobs/JobPolicy.ts"
 import * as ScheduleCheck from "../../platform/jobs/schedule/ScheduleCheck.ts"
 import * as StoredVersions from "../../platform/stored/Versions.ts"
 import * as Router from "../../sdk/router/RouterMain.ts"
+import type { Plans } from "../../sdk/sql/Plans.ts"
 import * as Declared from "../../sdk/workflow/plain/Declared.ts"
 import * as Flows from "../../sdk/workflow/plain/PlainMain.ts"
 import * as Build from "./bundle/Build.ts"
@@ -33,6 +36,8 @@ export interface Version extends JobPolicy.Settings {
   readonly name: Manifest.FunctionName
   readonly env: Readonly<Record<string, string>>
   readonly secrets: ReadonlyArray<string>
+  /** The migrations of its databases. */
+  readonly plans?: Plans
   /** The functions of a project start when they are first called, because a test uses few of them. */
   readonly isLazy: boolean
   readonly load: (openRealm: () => Realm) => Promise<Code>
@@ -106,6 +111,10 @@ const schedulesOf = ({ schedule = [], timezone }: FunctionJson.Decoded): Readonl
   return runnable(schedules)
 }
 
+/** `directory` is that of the function's `function.json`. */
+const plansOf = ({ migrations, sql }: FunctionJson.Decoded, directory: string): Plans =>
+  Migrations.read(directory, Object.keys(FunctionJson.bindingsOf(sql)), migrations).plans
+
 const describe = (name: string, settings: FunctionJson.Decoded, options: Options): Omit<Version, "isLazy" | "load"> => {
   const { connections, env, graceMs, jobs, keepPrefix, kv, limits, singleInstance, startupMs, transactions } = settings
   const problem = Declared.findProblem(settings, FunctionJson.bindingsOf(kv))
@@ -116,7 +125,7 @@ const describe = (name: string, settings: FunctionJson.Decoded, options: Options
     secrets: Members.secretVariables(settings),
     limits: limitsOf({ ...Declared.limitsOf(settings), ...limits }),
     options: {
-      kv: { ...FunctionJson.bindingsOf(kv), ...Declared.bindingsOf(settings, (other) => other ?? name) },
+      kv: { ...FunctionJson.storesOf(settings), ...Declared.bindingsOf(settings, (other) => other ?? name) },
       ...transactions !== undefined && { transactions },
       schedules: schedulesOf(settings),
       connections: {
@@ -159,7 +168,12 @@ export const of = (source: Source, options: Options): ReadonlyArray<Version> => 
       if (handler === undefined) throw new Error(`${name} has no "handler": pass { ${name}: { handler } }`)
       const file = { file: `the definition of ${name}`, text: JSON.stringify(fields) }
       const { base } = SettingsFile.decode(file, SettingsFile.parse(file), false)
-      return { ...describe(name, base, options), isLazy: false, load: () => withFlows(base, () => codeOf(handler)) }
+      return {
+        ...describe(name, base, options),
+        plans: base.migrations === undefined ? {} : plansOf(base, "."),
+        isLazy: false,
+        load: () => withFlows(base, () => codeOf(handler))
+      }
     })
   }
 
@@ -171,6 +185,7 @@ export const of = (source: Source, options: Options): ReadonlyArray<Version> => 
     const load = () => handler === undefined ? importMember(member, options) : codeOf(handler)
     return {
       ...describe(member.name, member.settings, options),
+      plans: plansOf(member.settings, member.directory),
       isLazy: members.length > 1,
       load: () => withFlows(member.settings, load)
     }
@@ -210,7 +225,15 @@ const fromBuilt = ({ declared, outcome }: Built, handler: object | undefined, gi
     if (outcome._tag === "Bundled") return openRealm().load(outcome)
     throw outcome._tag === "Failed" ? new Error(outcome.message) : unsupported(`"${outcome.setting}"`)
   }
-  return { ...manifest, load, secrets: Object.keys(options?.secrets ?? {}), deployed: { manifest, domains, files } }
+  const packed = outcome._tag === "Bundled" ? outcome.files.find(({ path }) => path === plansFile) : undefined
+  const plans: Plans = packed !== undefined && "bytes" in packed ? JSON.parse(Buffer.from(packed.bytes).toString()) : {}
+  return {
+    ...manifest,
+    load,
+    plans,
+    secrets: Object.keys(options?.secrets ?? {}),
+    deployed: { manifest, domains, files }
+  }
 }
 
 /** Describes the functions that a deploy would upload. */

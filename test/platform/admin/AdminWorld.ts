@@ -28,6 +28,7 @@ import { Jobs } from "../../../src/platform/jobs/Jobs.ts"
 import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
 import { Kv } from "../../../src/platform/kv/Kv.ts"
 import * as Lazy from "../../../src/platform/lazy/Lazy.ts"
+import * as LocalGateway from "../../../src/platform/placement/LocalGateway.ts"
 import type { Placer } from "../../../src/platform/placement/Placer.ts"
 import * as ProjectRecord from "../../../src/platform/projects/ProjectRecord.ts"
 import * as RolloutController from "../../../src/platform/rollout/RolloutController.ts"
@@ -154,7 +155,7 @@ export const layer = (
   Admin.layer({ leave: overrides.leave ?? Effect.void, nodeVersion: "24.0.0" }).pipe(
     Layer.provide(Deployer.layer({ granted: overrides.granted ?? [] })),
     Layer.provide([RolloutController.layer, Tokens.layer]),
-    Layer.provide(services(cluster, node, overrides))
+    Layer.provide([services(cluster, node, overrides), LocalGateway.layer])
   )
 
 export const started = (ids: ReadonlyArray<string> = ["a", "b", "c"], overrides: Overrides = {}) => {

@@ -44,6 +44,8 @@ const secretChanges: ReadonlyArray<Probe> = [
   { status: 403, path: "/system/secrets/SHARED?force=true", body: { value: "x" } },
   { status: 200, path: "/system/secrets/SHOP_KEY?force=true", body: { value: "x" } }
 ]
+const databaseAt = (route: string) =>
+  ["sql.bank", "shop/sql.OWN"].map((name) => ({ status: 403, path: `/system/sql/${route}?namespace=${name}` }))
 const namespaceAt = (route: string): ReadonlyArray<Probe> =>
   ["bank", "shop/OWN"].map((name) => ({ status: 403, path: `/system/kv/${route}?namespace=${name}&key=a` }))
 const jobAt = (suffix: string): ReadonlyArray<Probe> => [{ status: 404, path: `/system/jobs/bank-1${suffix}` }]
@@ -79,6 +81,10 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
   "DELETE /system/kv/value": namespaceAt("value"),
   "GET /system/kv/export": namespaceAt("export"),
   "POST /system/kv/import": namespaceAt("import"),
+  "POST /system/sql/query": databaseAt("query"),
+  "POST /system/sql/migrate": databaseAt("migrate"),
+  "PUT /system/sql/upload": databaseAt("upload"),
+  "POST /system/sql/replace": databaseAt("replace"),
   "DELETE /system/kv/namespaces": namespaceAt("namespaces"),
   "PUT /system/kv/limit": namespaceAt("limit"),
   "GET /system/schedules": [...readable, { status: 403, path: "/system/schedules?function=bank" }],

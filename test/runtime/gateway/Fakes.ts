@@ -141,6 +141,7 @@ export class FakeInstance implements Executor.Instance {
 export class FakeExecutor implements Executor.Executor {
   readonly spares = 1
   readonly run = (): Promise<Executor.Task> => Promise.reject(new Error("the fake executor runs no tasks"))
+  readonly openDatabase = (): Promise<Executor.Database> => Promise.reject(new Error("the fake executor has no SQL"))
   isAble = true
   readonly started: Array<FakeInstance> = []
   /** Starts wait for this promise. */

@@ -4,6 +4,7 @@ import { Activity, DurableClock, DurableDeferred, Workflow, type WorkflowEngine 
 import { isDeepStrictEqual } from "node:util"
 import * as Triggers from "../../../src/sdk/effect/Triggers.ts"
 import * as Functions from "../../../src/sdk/Functions.ts"
+import * as OwnDatabase from "../../../src/sdk/sql/OwnDatabase.ts"
 import * as Execution from "../../../src/sdk/workflow/Execution.ts"
 import { declare, start, statusOf, type World } from "../../sdk/workflow/World.ts"
 import { Host } from "./Host.ts"
@@ -105,7 +106,14 @@ const inputOf = Effect.fnUntraced(function*(name: string) {
 const startOnHost: Api["start"] = async (program, effects) => {
   const host = new Host()
   const triggers: Triggers.Triggers["Service"] = new Map()
-  const platform = { name: "app", server: "", kv: () => host.kv, enqueue: host.enqueue, cancel: async () => null }
+  const platform = {
+    name: "app",
+    server: "",
+    kv: () => host.kv,
+    sql: OwnDatabase.open,
+    enqueue: host.enqueue,
+    cancel: async () => null
+  }
   const runtime = ManagedRuntime.make(
     toHandlers(program, effects).pipe(
       Layer.provideMerge(Functions.layerWorkflows("FLOWS")),

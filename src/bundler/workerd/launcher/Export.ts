@@ -1,8 +1,8 @@
 /** Writes a SQLite database as SQL, in the form of `wrangler d1 export`. It reads one moment, and blocks no writer. */
 import type { DatabaseSync } from "node:sqlite"
 import { endOfExport, startOfExport } from "../../../contract/protocol/WorkerdLink.ts"
+import * as Script from "../../../sdk/sql/Script.ts"
 import * as Rows from "./Rows.ts"
-import * as Sql from "./Sql.ts"
 import * as Staging from "./Staging.ts"
 
 const chunkLength = 65_536
@@ -18,7 +18,7 @@ const hasHiddenRowid = (database: DatabaseSync, table: string): boolean =>
 
 function* insertsOf(database: DatabaseSync, table: string): Generator<string> {
   const columns = [...hasHiddenRowid(database, table) ? ["_rowid_"] : [], ...Rows.columnsOf(database, table)]
-  const start = `INSERT INTO ${Sql.quoteName(table)} (${columns.map(Sql.quoteName).join()}) VALUES(`
+  const start = `INSERT INTO ${Script.quoteName(table)} (${columns.map(Script.quoteName).join()}) VALUES(`
   for (const row of Rows.literalsOf(database, table, columns)) yield `${start}${row})`
 }
 
@@ -32,18 +32,18 @@ function* statementsOf(database: DatabaseSync): Generator<string> {
     )
   // A definition may end with a line comment.
   const definitions = (condition: string): ReadonlyArray<string> =>
-    select("sql", `${Sql.isOwn} AND ${condition}`).map((sql) => /--.*$/.test(sql) ? `${sql}\n` : sql)
+    select("sql", `${Script.isOwn} AND ${condition}`).map((sql) => /--.*$/.test(sql) ? `${sql}\n` : sql)
 
   yield "PRAGMA defer_foreign_keys=TRUE"
   yield* definitions(`type = 'table' AND NOT (${isTable("shadow")})`)
   // SQLite goes by names, so it also takes the user's `docs_content` for an internal table of the index `docs`.
   yield* definitions(isTable("shadow")).map((sql) => sql.replace("CREATE TABLE", "$& IF NOT EXISTS"))
-  for (const table of select("name", `${Sql.isOwn} AND ${isTable("table")}`)) yield* insertsOf(database, table)
+  for (const table of select("name", `${Script.isOwn} AND ${isTable("table")}`)) yield* insertsOf(database, table)
 
   // SQLite has created and filled these by now. Copying them also keeps a full-text index that stores no content.
   const hasSequences = select("name", "sql LIKE '%AUTOINCREMENT%'").length > 0
   for (const table of select("name", `${isTable("shadow")} OR (name = 'sqlite_sequence' AND ${hasSequences})`)) {
-    yield `DELETE FROM ${Sql.quoteName(table)}`
+    yield `DELETE FROM ${Script.quoteName(table)}`
     yield* insertsOf(database, table)
   }
 

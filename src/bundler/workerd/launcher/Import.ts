@@ -1,9 +1,9 @@
 /** Replaces a D1 database with an export. */
 import * as SystemError from "../../../os/SystemError.ts"
+import * as Script from "../../../sdk/sql/Script.ts"
 import type * as Config from "../Config.ts"
 import * as Migrations from "./Migrations.ts"
 import * as ReplayGuard from "./ReplayGuard.ts"
-import * as Sql from "./Sql.ts"
 import * as Staging from "./Staging.ts"
 
 /** A transaction of workerd's would hold the whole export in memory. */
@@ -11,7 +11,7 @@ export const load = async (file: string, script: AsyncIterable<string> | Iterabl
   let count = 0
   // An export lists its tables in any order.
   await Staging.transact(file, { hasForeignKeys: false }, async (database) => {
-    for await (const statements of Sql.stream(script)) {
+    for await (const statements of Script.stream(script)) {
       for (const statement of statements) {
         count++
         try {

@@ -8,11 +8,11 @@ import { text } from "node:stream/consumers"
 import { pipeline } from "node:stream/promises"
 import { endOfSql, planFile } from "../../../contract/protocol/WorkerdLink.ts"
 import * as SystemError from "../../../os/SystemError.ts"
+import * as Script from "../../../sdk/sql/Script.ts"
 import type * as Config from "../Config.ts"
 import * as Databases from "./Databases.ts"
 import * as Export from "./Export.ts"
 import * as Import from "./Import.ts"
-import * as Sql from "./Sql.ts"
 import * as Staging from "./Staging.ts"
 import * as Start from "./Start.ts"
 
@@ -30,20 +30,20 @@ const findDatabase = (): Config.Database => {
   throw new Error(databases.length === 0 ? "the Worker has no D1 database" : `pass --database with one of ${names}`)
 }
 
-const readInput = (): AsyncIterable<string> => Sql.requireEnd(process.stdin.setEncoding("utf8"), endOfSql)
+const readInput = (): AsyncIterable<string> => Script.requireEnd(process.stdin.setEncoding("utf8"), endOfSql)
 
 const query = async ({ binding }: Config.Database): Promise<unknown> => {
-  const statements = Sql.split(await text(readInput()))
+  const statements = Script.split(await text(readInput()))
   if (statements.length === 0) throw new Error("the SQL has no statements")
-  if (Sql.rebuildsTable(statements)) {
+  if (Script.rebuildsTable(statements)) {
     throw new Error(
       "a query cannot turn foreign keys off, so replacing a table could delete the rows that refer to it. " +
         "Deploy the SQL as a migration, or remove its PRAGMA"
     )
   }
 
-  const groups = options.sumsChanges === true ? Sql.group(statements) : statements.map((each) => [each])
-  const batch = { binding, statements: groups.map(Sql.join) }
+  const groups = options.sumsChanges === true ? Script.group(statements) : statements.map((each) => [each])
+  const batch = { binding, statements: groups.map(Script.join) }
   const results = await (role === "owner"
     ? Databases.open(plan, Databases.directory, (run) => run(batch))
     : Databases.connect()(batch))

@@ -2,9 +2,9 @@
 import * as Fs from "node:fs"
 import { quote } from "../../../contract/Scripts.ts"
 import * as SystemError from "../../../os/SystemError.ts"
+import * as Script from "../../../sdk/sql/Script.ts"
 import type * as Config from "../Config.ts"
 import * as Databases from "./Databases.ts"
-import * as Sql from "./Sql.ts"
 import * as Staging from "./Staging.ts"
 
 type Pending = ReadonlyArray<{ readonly name: string; readonly statements: ReadonlyArray<string> }>
@@ -14,7 +14,7 @@ const abort = "SELECT end_of_trial_run"
 
 export const statementsOf = ({ file, isMarked, name }: Config.Migration): ReadonlyArray<string> => {
   try {
-    return isMarked === true ? [] : Sql.split(Fs.readFileSync(file, "utf8"))
+    return isMarked === true ? [] : Script.split(Fs.readFileSync(file, "utf8"))
   } catch (cause) {
     throw new Error(`the migration ${name} is invalid: ${SystemError.messageOf(cause)}`, { cause })
   }
@@ -25,14 +25,13 @@ const findPending = async (run: Databases.Run, { binding, migrations, table }: C
   const [, applied] = await run({
     binding,
     statements: [
-      `CREATE TABLE IF NOT EXISTS ${Sql.quoteName(table)} (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE, ` +
-      "applied_at TIMESTAMP DEFAULT CURRENT_TIMESTAMP NOT NULL)",
-      `SELECT name FROM ${Sql.quoteName(table)}`
+      Script.createHistory(table),
+      `SELECT name FROM ${Script.quoteName(table)}`
     ]
   })
   const names = new Set(applied?.results.map((row) => row["name"]))
   return migrations.filter(({ name }) => !names.has(name)).map((migration) => {
-    const record = `INSERT INTO ${Sql.quoteName(table)} (name) VALUES (${Sql.quoteText(migration.name)})`
+    const record = `INSERT INTO ${Script.quoteName(table)} (name) VALUES (${Script.quoteText(migration.name)})`
     return { name: migration.name, statements: [...statementsOf(migration), record] }
   })
 }
@@ -47,7 +46,10 @@ const applyBatch = async (run: Databases.Run, { binding, name }: Config.Database
   const send = (count: number, ...more: ReadonlyArray<string>) =>
     run({
       binding,
-      statements: [...pending.slice(0, count).flatMap((each) => Sql.group(each.statements).map(Sql.join)), ...more]
+      statements: [
+        ...pending.slice(0, count).flatMap((each) => Script.group(each.statements).map(Script.join)),
+        ...more
+      ]
     })
   try {
     if (pending.length > 0) await send(pending.length)
@@ -68,13 +70,13 @@ const applyBatch = async (run: Databases.Run, { binding, name }: Config.Database
 /** Foreign keys are off for a whole migration, because Drizzle turns them on again after the first of its tables. */
 export const applyToFile = async (file: string, database: string, pending: Pending): Promise<void> => {
   for (const { name, statements } of pending) {
-    await Staging.transact(file, { hasForeignKeys: !Sql.rebuildsTable(statements) }, (opened) => {
+    await Staging.transact(file, { hasForeignKeys: !Script.rebuildsTable(statements) }, (opened) => {
       for (const statement of statements) opened.exec(statement)
     }).catch((cause: unknown) => Promise.reject(failure(database, name, cause)))
   }
 }
 
-const needsFile = (pending: Pending): boolean => pending.some(({ statements }) => Sql.rebuildsTable(statements))
+const needsFile = (pending: Pending): boolean => pending.some(({ statements }) => Script.rebuildsTable(statements))
 
 /** Migrates the live database or a staged `file`, and returns the migrations' names. The caller must hold the lock. */
 export const apply = async (

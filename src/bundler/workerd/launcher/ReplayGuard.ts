@@ -8,10 +8,10 @@ import type { DatabaseSync } from "node:sqlite"
 import { quote } from "../../../contract/Scripts.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import { abridge } from "../../../os/text/Phrase.ts"
+import * as Script from "../../../sdk/sql/Script.ts"
 import type * as Config from "../Config.ts"
 import * as Migrations from "./Migrations.ts"
 import * as Rows from "./Rows.ts"
-import * as Sql from "./Sql.ts"
 import * as Staging from "./Staging.ts"
 
 export interface Options extends Config.Choices {
@@ -46,12 +46,12 @@ const survey = (database: DatabaseSync, { name, table }: Config.Database): Found
     )
   }
 
-  const recorded = Rows.namesOf(database, `SELECT name FROM ${Sql.quoteName(table)}`)
+  const recorded = Rows.namesOf(database, `SELECT name FROM ${Script.quoteName(table)}`)
   const numberOf = (sql: string): number => Number(database.prepare(sql).get()?.["n"] ?? 0)
   const issued = Rows.columnsOf(database, "sqlite_sequence").length === 0
     ? 0
-    : numberOf(`SELECT max(seq) AS n FROM sqlite_sequence WHERE name = ${Sql.quoteText(table)}`)
-  const last = issued === 0 ? 0 : numberOf(`SELECT max(rowid) AS n FROM ${Sql.quoteName(table)}`)
+    : numberOf(`SELECT max(seq) AS n FROM sqlite_sequence WHERE name = ${Script.quoteText(table)}`)
+  const last = issued === 0 ? 0 : numberOf(`SELECT max(rowid) AS n FROM ${Script.quoteName(table)}`)
   return { tables, recorded, lacks: { earlier: recorded.length < last, later: last < issued } }
 }
 

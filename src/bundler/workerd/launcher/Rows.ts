@@ -2,7 +2,7 @@
 import { isAscii, isUtf8 } from "node:buffer"
 import { hash } from "node:crypto"
 import type { DatabaseSync } from "node:sqlite"
-import * as Sql from "./Sql.ts"
+import * as Script from "../../../sdk/sql/Script.ts"
 
 export interface Fingerprint {
   readonly table: string
@@ -22,7 +22,7 @@ export const tablesOf = (database: DatabaseSync): ReadonlyArray<string> =>
   namesOf(
     database,
     `SELECT name FROM pragma_table_list AS list
-    WHERE (type IN ('table', 'virtual') OR ${isExternalContent}) AND ${Sql.isOwn}`
+    WHERE (type IN ('table', 'virtual') OR ${isExternalContent}) AND ${Script.isOwn}`
   )
 
 /** Leaves out generated columns. */
@@ -39,12 +39,12 @@ const decode = (row: Buffer): string =>
 /** Yields each row as a list of SQL literals. */
 export function* literalsOf(database: DatabaseSync, table: string, columns: ReadonlyArray<string>): Generator<string> {
   // `quote` ends a text at a NUL, and editors change carriage returns.
-  const literals = columns.map(Sql.quoteName).map((column) =>
+  const literals = columns.map(Script.quoteName).map((column) =>
     `CASE WHEN typeof(${column}) = 'text' AND (instr(${column}, char(0)) OR instr(${column}, char(13))) ` +
     `THEN 'CAST(' || quote(CAST(${column} AS BLOB)) || ' AS TEXT)' ELSE quote(${column}) END`
   )
   const select = database.prepare(
-    `SELECT CAST(concat_ws(',', ${literals.join()}) AS BLOB) AS row FROM ${Sql.quoteName(table)}`
+    `SELECT CAST(concat_ws(',', ${literals.join()}) AS BLOB) AS row FROM ${Script.quoteName(table)}`
   )
   for (const { row } of select.iterate()) yield decode(Buffer.from(row as Uint8Array))
 }

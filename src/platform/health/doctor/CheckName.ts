@@ -40,6 +40,7 @@ export type CheckName =
   | "schedules"
   | "secrets"
   | "settings"
+  | "sql"
   | "streams"
   | "tasks"
   | "tokens"

@@ -48,6 +48,8 @@ const renewalMs = 60_000
 /** The most that the receipt of one write takes, apart from the name of its namespace. */
 const receiptBytes = 256
 
+const reserveOf = (limit: number): number => limit / 4 + 8 * 1024 * 1024
+
 const textOf = ({ value }: Row): string => Buffer.from(value.buffer, value.byteOffset, value.length).toString()
 const encoder = new TextEncoder()
 
@@ -225,7 +227,7 @@ export class Draft {
     let version = ""
     for (const write of commit.writes) {
       this.#sequence = sequence
-      const result = this.#write({ ...write, namespace: commit.namespace })
+      const result = this.#write({ ...write, namespace: commit.namespace }, commit.usesReserve)
       if (result._tag !== "Written") {
         undo()
         return result
@@ -253,7 +255,7 @@ export class Draft {
     }
   }
 
-  #write(write: Single): Result {
+  #write(write: Single, usesReserve = false): Result {
     const { now } = this.#conditions
     const path = Paths.of(write.namespace, write.key)
     const old = this.#get(path)
@@ -267,7 +269,7 @@ export class Draft {
     if (write._tag === "Put") {
       const { blob, keepsLifetime, metadata, value } = write
       const content = { value, blob, metadata, expiresAt: keepsLifetime && live ? live.expiresAt : expiresAt }
-      return this.#replace(write, old, this.#stamp(path, content))
+      return this.#replace(write, old, this.#stamp(path, content), usesReserve)
     }
     if (write._tag === "Touch") {
       if (live === undefined) return { _tag: "Missing" }
@@ -292,12 +294,13 @@ export class Draft {
     return needed > 0 && this.#table.usage.bytesIn(namespace) + this.#growth.bytesIn(namespace) + needed > limit
   }
 
-  #replace(write: Single, old: Row | undefined, row: Row): Result {
+  #replace(write: Single, old: Row | undefined, row: Row, usesReserve = false): Result {
     const { blobs, expendable = [], fullNode, maxBytes } = this.#conditions
+    const allow = (bytes: number): number => usesReserve ? bytes + reserveOf(bytes) : bytes
     const growth = Rows.bytesOf(row) - Rows.bytesOf(old)
     const { namespace } = write
     const limit = this.#limitOf(namespace)
-    if (limit !== undefined && this.#exceeds(limit, write, growth)) {
+    if (limit !== undefined && this.#exceeds(allow(limit), write, growth)) {
       const message =
         `${namespace} has reached its limit of ${limit} bytes, which counts idempotency keys for an hour; ` +
         "delete keys, or raise it with `shoal kv limit`"
@@ -307,17 +310,17 @@ export class Draft {
     // A full store can still be moved, and be given limits.
     const isSetting = row.path === Gate.path || namespace === Paths.limits
     const grows = !isSetting && (growth > 0 || (growth === 0 && write.idempotencyKey !== undefined))
-    if (fullNode !== undefined && (grows || row.blob !== null)) {
+    if (fullNode !== undefined && !usesReserve && (grows || row.blob !== null)) {
       return failure("full", `the disk of ${fullNode} is nearly full; free some space there`)
     }
     // A move has checked the size of its keys, and their receipts must fit too.
     const needed = grows && this.#gate.state !== "loading" ? this.#bytes + growth : 0
     const remedy = "delete keys, or raise --kv-size on every node. `shoal kv status` names the largest namespaces"
-    if (needed > maxBytes * expendableShare && expendable.includes(namespace)) {
+    if (needed > allow(maxBytes * expendableShare) && expendable.includes(namespace)) {
       const message = `the rest of the store (${maxBytes} bytes) is reserved for production; ${remedy}`
       return { ...failure("full", message), isOwnLimit: true }
     }
-    if (needed > maxBytes) return failure("full", `the store is full (${maxBytes} bytes); ${remedy}`)
+    if (needed > allow(maxBytes)) return failure("full", `the store is full (${maxBytes} bytes); ${remedy}`)
     if (row.blob !== null && !blobs.includes(row.blob)) return { _tag: "Missing" }
 
     if (limit !== undefined) this.#growth.add({ namespace, keys: 0, bytes: growth })

@@ -1,6 +1,6 @@
-/** Adds a function's key-value bindings to its `env`. A function that has none never loads the client. */
+/** Adds a function's key-value bindings and databases to its `env`. A function that has none never loads the client. */
 import process from "node:process"
-import { bindingsVariable, tokenVariable, urlVariable } from "../../../contract/protocol/KvNames.ts"
+import * as KvNames from "../../../contract/protocol/KvNames.ts"
 import * as RouterLink from "../../../contract/protocol/RouterLink.ts"
 import type { Run, Shared } from "../../../sdk/kv/Client.ts"
 import type * as Control from "../channel/Control.ts"
@@ -12,7 +12,7 @@ const own = FunctionScope.local((): { bindings?: object; pristine?: object; toke
 let shared: Shared | undefined
 
 export const areDeclared = ({ env }: Control.StartHead): boolean =>
-  env[bindingsVariable] !== undefined && URL.canParse(env[urlVariable] ?? "")
+  env[KvNames.bindingsVariable] !== undefined && URL.canParse(env[KvNames.urlVariable] ?? "")
 
 export const current = (state?: "pristine"): object | undefined => own()[state ?? "bindings"]
 
@@ -49,16 +49,23 @@ export const open = async ({ env, memoryMb }: Control.StartHead): Promise<void> 
 
   const scope = FunctionScope.current()
   if (scope !== undefined) shared ??= FunctionScope.run(undefined, makeShared)
-  const token = env[tokenVariable] ?? ""
-  const credentials = { url: new URL(env[urlVariable] ?? ""), token }
+  const token = env[KvNames.tokenVariable] ?? ""
+  const credentials = { url: new URL(env[KvNames.urlVariable] ?? ""), token }
   const client = new Client(credentials, shared)
   const watches = new WatchClient(credentials)
   for (const each of [client, watches]) scope?.resources.addClient(each)
 
-  const names = env[bindingsVariable]?.split(",") ?? []
+  const names = env[KvNames.bindingsVariable]?.split(",") ?? []
   const quota = new Quota(memoryMb)
+  const isDatabase = (name: string): boolean => KvNames.isDatabase(KvNames.findNamespace(env, name) ?? "")
+  const loadSql = () => FunctionScope.run(undefined, () => import("../../../sdk/sql/SqlClient.ts"))
+  const sql = names.some(isDatabase) ? new (await loadSql()).SqlClient(credentials) : undefined
+  if (sql !== undefined) scope?.resources.addClient(sql)
+
   const make = (name: string) =>
-    NodeBinding.make(name, { run: client.run, awaitChange: watches.sourceOf(name), callSignal, quota })
+    sql !== undefined && isDatabase(name)
+      ? sql.open(name)
+      : NodeBinding.make(name, { run: client.run, awaitChange: watches.sourceOf(name), callSignal, quota })
   const bindings = Object.fromEntries(names.map((name) => [name, make(name)]))
   Object.assign(own(), { token, run: client.run })
   provide(env, bindings)

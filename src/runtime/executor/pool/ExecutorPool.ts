@@ -11,6 +11,7 @@ import * as Launch from "../../../contract/Launch.ts"
 import * as Lifecycle from "../../../contract/Lifecycle.ts"
 import type * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Group from "../../../contract/protocol/Group.ts"
+import * as SqlLink from "../../../contract/protocol/SqlLink.ts"
 import * as Clock from "../../../os/Clock.ts"
 import type { CpuClock } from "../../../os/process/CpuClock.ts"
 import * as Memory from "../../../os/process/Memory.ts"
@@ -117,6 +118,8 @@ export class ExecutorPool implements Executor.Executor {
   readonly #cpu: CpuWatch
   /** See `Control.AppSpec`. */
   unsavedDirectory: string | undefined
+  /** For the files of a database that has no sandbox. The node clears it at startup. */
+  scratchDirectory: string = Os.tmpdir()
   #compileCache: CompileCache | undefined
   #groups: Groups | undefined
   /** The number of starts that have no worker yet. */
@@ -284,6 +287,20 @@ export class ExecutorPool implements Executor.Executor {
     const { run } = await import("../tasks/Task.ts")
     const supervisor = this.#hosts.supervise()
     return run(spec, { ...this.#settings, ...this.#timesOf(spec), memory: this.memory, supervisor })
+  }
+
+  /** A database starts whether or not it fits, because its callers are running already. */
+  async openDatabase(spec: Executor.DatabaseSpec): Promise<Executor.Database> {
+    const { DatabaseProcess } = await import("./DatabaseProcess.ts")
+    const { nice } = this.#settings
+    const database = new DatabaseProcess({
+      ...spec,
+      nice,
+      sandbox: this.#sandboxes?.empty(),
+      scratch: this.scratchDirectory
+    })
+    this.memory.follow({ name: spec.name, version: spec.name, limits: { memoryMb: SqlLink.memoryMb } }, database)
+    return database
   }
 
   async close(): Promise<void> {

@@ -42,6 +42,11 @@ export class Sandboxes {
     return output?.replace(/^\S*node\S*: /, "")
   }
 
+  /** Returns a sandbox without any function's files or grants. */
+  empty(): Sandbox {
+    return new Sandbox(this.profile)
+  }
+
   handler(folder: SocketDirectory, options: HandlerSandbox.Options): Launcher.Launcher {
     return new HandlerSandbox.HandlerSandbox(this.profile, folder, options)
   }

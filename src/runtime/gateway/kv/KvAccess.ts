@@ -1,5 +1,6 @@
 /** Opens the `KvServer` when the first instance with a binding starts, and keeps it until the gateway closes. */
 import * as Executor from "../../../contract/protocol/Executor.ts"
+import * as KvLink from "../../../contract/protocol/KvLink.ts"
 import type * as KvNames from "../../../contract/protocol/KvNames.ts"
 import type { Pass } from "../secrets/SecretInjector.ts"
 import type { KvServer, Options } from "./KvServer.ts"
@@ -15,18 +16,34 @@ export class KvAccess {
   }
 
   /** Rejects with `StartError`. */
-  async issue(version: KvNames.Version): Promise<Pass> {
+  async #open(): Promise<KvServer> {
     if (this.#isClosed) throw new Executor.StartError({ reason: "closed", message: "the node is shutting down" })
     const server = await (this.#server ??= import("./KvServer.ts")
       .then(({ KvServer }) => new KvServer(this.#options).open())
       .catch((error: Error) => error))
-    if (!(server instanceof Error)) {
-      this.#opened = server
-      return server.issue(version)
-    }
+    if (!(server instanceof Error)) return this.#opened = server
+
     this.#server = undefined
     const message = `the node cannot serve key-value bindings: ${server.message}`
     throw new Executor.StartError({ reason: "capacity", message })
+  }
+
+  /** Rejects with `StartError`. */
+  async issue(version: KvNames.Version): Promise<Pass> {
+    return (await this.#open()).issue(version)
+  }
+
+  /** Like `issue`, for the process of a database. */
+  async issueOwner(namespace: string): Promise<Pass> {
+    return (await this.#open()).issueOwner(namespace)
+  }
+
+  /** Reads a small value. Never rejects. */
+  get(namespace: string, key: string): Promise<KvLink.Result | KvLink.Oversized> {
+    return this.#open().then(
+      (server) => server.get(namespace, key),
+      ({ message }: Error) => KvLink.failure("unavailable", message)
+    )
   }
 
   /** Whether the instance that was issued this token is of the function, or binds its workflows. */

@@ -7,13 +7,14 @@ import type * as Http from "node:http"
 import type * as Net from "node:net"
 import { fileURLToPath } from "node:url"
 import type { ControlLink } from "../../../contract/LinkApi.ts"
+import type * as KvLink from "../../../contract/protocol/KvLink.ts"
 import * as KvNames from "../../../contract/protocol/KvNames.ts"
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
 import * as PackageFile from "../../../os/PackageFile.ts"
 import * as SystemError from "../../../os/SystemError.ts"
-import type * as Operations from "../../../sdk/kv/Operations.ts"
+import * as Operations from "../../../sdk/kv/Operations.ts"
 import * as Wire from "../../../sdk/kv/Wire.ts"
 import { listen } from "../http/Listeners.ts"
 import type { Log } from "../Log.ts"
@@ -21,12 +22,21 @@ import type { Pass } from "../secrets/SecretInjector.ts"
 import * as CopyPort from "./CopyPort.ts"
 import * as KvHttp from "./KvHttp.ts"
 import { KvRouter } from "./KvRouter.ts"
-import { KvSession, maxConnections, nodeLargeBytes, Share, transferMs, unauthorized } from "./KvSession.ts"
+import {
+  type Access,
+  KvSession,
+  maxConnections,
+  nodeLargeBytes,
+  type Options as SessionOptions,
+  Share,
+  transferMs,
+  unauthorized
+} from "./KvSession.ts"
 import { KvSocket } from "./KvSocket.ts"
 import { httpUnits, KvWatches, maxNodeWatches } from "./KvWatches.ts"
 import { Quota } from "./Quota.ts"
 
-export interface Options {
+export interface Options extends Pick<SessionOptions, "query"> {
   readonly link: ControlLink
   readonly clock: Clock.Clock
   readonly log: Log
@@ -85,35 +95,48 @@ export class KvServer {
   }
 
   issue(version: KvNames.Version): Pass {
-    const token = randomBytes(24).toString("hex")
-    const namespaces = KvNames.byBinding(version)
-    const share = this.#shares.get(version.name) ?? new Share(version.name)
-    const { clock, link } = this.#options
-    const watches = new KvWatches({ link, share, node: this.#usage })
     const hasTransactions = KvNames.hasTransactions(version)
+    return this.#issue(version.name, { namespaces: KvNames.byBinding(version), hasTransactions, isOwner: false })
+  }
+
+  issueOwner(namespace: string): Pass {
+    return this.#issue(namespace, { namespaces: new Map([["DB", namespace]]), hasTransactions: true, isOwner: true })
+  }
+
+  get(namespace: string, key: string): Promise<KvLink.Result | KvLink.Oversized> {
+    return new Promise((done) =>
+      this.#router.run({ _tag: "Get", namespace, key, maxBytes: Operations.smallBytes }, done)
+    )
+  }
+
+  #issue(name: string, access: Access & { readonly namespaces: ReadonlyMap<string, string> }): Pass {
+    const token = randomBytes(24).toString("hex")
+    const share = this.#shares.get(name) ?? new Share(name)
+    const { clock, link, query } = this.#options
+    const watches = new KvWatches({ link, share, node: this.#usage })
     const session = new KvSession({
+      ...access,
       clock,
+      query,
       router: this.#router,
       share,
-      namespaces,
-      hasTransactions,
       watches,
       largeBytes: this.#largeBytes
     })
     share.sessions++
-    this.#shares.set(version.name, share)
+    this.#shares.set(name, share)
     this.#sessions.set(digestOf(token), session)
     const revoke = (): void => {
       session.isRevoked = true
       this.#sessions.delete(digestOf(token))
       for (const [socket, user] of share.sockets) if (user === session) socket.destroy()
-      if (--share.sessions === 0) this.#shares.delete(version.name)
+      if (--share.sessions === 0) this.#shares.delete(name)
     }
     const env = {
       [KvNames.urlVariable]: this.#url,
       [KvNames.tokenVariable]: token,
       [KvNames.clientVariable]: this.#clientPath,
-      ...KvNames.toVariables(namespaces)
+      ...KvNames.toVariables(access.namespaces)
     }
     return { token, env, revoke, watches }
   }

@@ -3,6 +3,8 @@
  * Invariants: M5 (an operation holds its share from before its value is read until its response has been written). */
 import type * as Net from "node:net"
 import * as KvLink from "../../../contract/protocol/KvLink.ts"
+import * as KvNames from "../../../contract/protocol/KvNames.ts"
+import * as SqlLink from "../../../contract/protocol/SqlLink.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import * as Commits from "../../../sdk/kv/Commits.ts"
 import { KvError } from "../../../sdk/kv/KvError.ts"
@@ -32,6 +34,8 @@ export class Share {
   readonly reads = new Quota(maxOperations)
   readonly writes = new Quota(maxOperations)
   readonly largeBytes = new Quota(KvLink.maxValueBytes)
+  /** Apart from the others, because a query waits for its database's own operations. */
+  readonly queryBytes = new Quota(maxOperations * Operations.smallBytes)
   /** The session that last used each connection. A shared connection outlives the session that opened it, and has none. */
   readonly sockets = new Map<Net.Socket, KvSession | undefined>()
   /** The operations from shared connections that have been read, but not admitted. */
@@ -47,15 +51,24 @@ export class Share {
   }
 }
 
-export interface Options {
+export interface Access {
+  /** By binding. */
+  readonly namespaces: ReadonlyMap<unknown, string>
+  readonly hasTransactions: boolean
+  /** Set for the process of a database. No other session may use a database's keys. */
+  readonly isOwner: boolean
+}
+
+export type Head = Operations.Head | SqlLink.Query
+export type Result = Operations.Result | SqlLink.Failure
+
+export interface Options extends Access {
+  readonly query: (request: SqlLink.Request) => Promise<SqlLink.Done | SqlLink.Failure>
   readonly router: KvRouter
   readonly clock: Clock.Clock
   readonly share: Share
   /** The node's budget. */
   readonly largeBytes: Quota
-  /** By binding. */
-  readonly namespaces: ReadonlyMap<unknown, string>
-  readonly hasTransactions: boolean
   readonly watches: KvWatches
 }
 
@@ -83,20 +96,33 @@ export class KvSession {
     return Operations.parseAwait(fields, this.#namespaceOf(fields))
   }
 
+  /** Like `authorize`, for a request to a database. */
+  authorizeQuery(fields: Operations.Fields, size: number): SqlLink.Query {
+    const namespace = this.#options.namespaces.get(fields["namespace"]) ?? ""
+    if (!KvNames.isDatabase(namespace)) {
+      throw new KvError("unbound", `the function has no such database: add it to "sql"`)
+    }
+    Operations.checkSize("the request", size, SqlLink.maxRequestBytes)
+    return { _tag: "Query", namespace }
+  }
+
   binds(namespace: string): boolean {
     return this.#options.namespaces.values().some((each) => each === namespace)
   }
 
   #namespaceOf(fields: Operations.Fields): string {
-    const { namespaces } = this.#options
+    const { isOwner, namespaces } = this.#options
     const namespace = namespaces.get(fields["namespace"])
     if (namespace === undefined) throw Operations.unbound(namespaces.keys())
+    if (KvNames.isDatabase(namespace) && !isOwner) throw new KvError("unbound", "the binding is a SQL database")
     return namespace
   }
 
   /** Calls `onAdmitted`, possibly at once, when the operation may use memory and the store. */
-  admit(head: Operations.Head, size: number, onAdmitted: () => void): Release {
-    const { largeBytes, reads, writes } = this.share
+  admit(head: Head, size: number, onAdmitted: () => void): Release {
+    const { largeBytes, queryBytes, reads, writes } = this.share
+    if (head._tag === "Query") return queryBytes.take(Math.max(size, Operations.smallBytes), onAdmitted)
+
     const bytes = Operations.bytesOf(head, size)
     if (bytes <= Operations.smallBytes) {
       return (Operations.isRead(head) ? reads : writes).take(Operations.unitsOf(head), onAdmitted)
@@ -119,6 +145,12 @@ export class KvSession {
     if (operation._tag !== "Failure") return this.#options.router.run(operation, done)
     done(operation)
     return undefined
+  }
+
+  query({ namespace }: SqlLink.Query, body: Uint8Array, done: (result: Result) => void): void {
+    void this.#options.query({ namespace, kind: "query", body }).then((reply) =>
+      done(reply._tag === "Done" ? { _tag: "Found", value: reply.value, version: "" } : reply)
+    )
   }
 
   limitTransfer(onTimeout: () => void): Clock.Cancel {

@@ -10,7 +10,7 @@ import { KvError } from "../../../sdk/kv/KvError.ts"
 import * as Operations from "../../../sdk/kv/Operations.ts"
 import type * as Watch from "../../../sdk/kv/Watch.ts"
 import * as Wire from "../../../sdk/kv/Wire.ts"
-import { type KvSession, maxOperations, unauthorized } from "./KvSession.ts"
+import { type Head, type KvSession, maxOperations, type Result, unauthorized } from "./KvSession.ts"
 import type { Release } from "./Quota.ts"
 
 const maxHeadBytes = 16 * 1024
@@ -32,7 +32,7 @@ export interface Options {
 interface Job {
   readonly header: Wire.Header
   readonly session: KvSession
-  readonly head: Operations.Head | Operations.Failure
+  readonly head: Head | Operations.Failure
   state: "waiting" | "parked" | "admitted" | "running"
   /** The value of a parked operation, once it has been read. */
   value: Uint8Array | undefined
@@ -126,7 +126,8 @@ export class KvSocket {
     let head: Job["head"]
     try {
       session = this.#sessionOf(header.fields["token"])
-      head = session.authorize(header.fields, header.size)
+      const { fields, size } = header
+      head = fields["_tag"] === "Query" ? session.authorizeQuery(fields, size) : session.authorize(fields, size)
     } catch (error) {
       head = Operations.toFailure(error)
     }
@@ -199,15 +200,16 @@ export class KvSocket {
   #run(job: Job, value: Uint8Array): void {
     job.state = "running"
     if (job.head._tag === "Failure") this.#respond(job, job.head)
+    else if (job.head._tag === "Query") job.session.query(job.head, value, (result) => this.#respond(job, result))
     else job.abandon = job.session.run(job.head, value, (result) => this.#respond(job, result))
   }
 
-  #respond(job: Job, result: Operations.Result): void {
+  #respond(job: Job, result: Result): void {
     this.#jobs.delete(job)
     this.#send(job.header.id, result, () => job.release?.())
   }
 
-  #send(id: number, result: Operations.Result | Watch.Result, release?: Release): void {
+  #send(id: number, result: Result | Watch.Result, release?: Release): void {
     const isFound = result._tag === "Found"
     const head = JSON.stringify(isFound ? { ...result, value: undefined } : result)
     // A batch of results arrives in one callback.

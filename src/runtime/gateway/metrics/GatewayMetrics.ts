@@ -20,6 +20,7 @@ export interface Gauges {
   readonly spares: number
   readonly routes: number
   readonly peers: number
+  readonly databases?: number | undefined
   readonly clients: number
   readonly spool?: { readonly memoryBytes: number; readonly diskBytes: number }
   readonly pools?: ReadonlyArray<PoolLoad>
@@ -65,6 +66,7 @@ export class GatewayMetrics {
   #longest = 0
   readonly #connectionsClosed = new Map<string, number>()
   readonly #moves = new Map<string, { readonly labels: Readonly<Record<string, string>>; value: number }>()
+  readonly #sqlRequests = new Map<string, number>()
   readonly cutOff = { stream: 0, task: 0 }
   connectionsOpened = 0
   startWaits = 0
@@ -147,6 +149,10 @@ export class GatewayMetrics {
     this.#connectionsClosed.set(outcome, (this.#connectionsClosed.get(outcome) ?? 0) + 1)
   }
 
+  countSql(outcome: string): void {
+    this.#sqlRequests.set(outcome, (this.#sqlRequests.get(outcome) ?? 0) + 1)
+  }
+
   /** Counts rejected input from a peer or client. */
   reject(reason: string): void {
     if (this.#rejected.size >= 64 && !this.#rejected.has(reason)) return
@@ -212,6 +218,7 @@ export class GatewayMetrics {
       gauge("shoal_gateway_routes", "Function versions in the route cache", gauges.routes),
       gauge("shoal_gateway_peers", "Data connections to other nodes", gauges.peers),
       ...this.#clientFamilies(gauges),
+      ...this.#sqlFamilies(gauges),
       ...this.#startFamilies(),
       ...this.#functionFamilies(),
       ...poolGauges(gauges.pools ?? []),
@@ -230,6 +237,14 @@ export class GatewayMetrics {
         { labels: { medium: "memory" }, value: spool?.memoryBytes ?? 0 },
         { labels: { medium: "disk" }, value: spool?.diskBytes ?? 0 }
       ])
+    ]
+  }
+
+  #sqlFamilies({ databases = 0 }: Gauges): ReadonlyArray<Family> {
+    const requests = Array.from(this.#sqlRequests, ([outcome, value]) => ({ labels: { outcome }, value }))
+    return [
+      counter("shoal_sql_requests_total", "Requests to SQL databases that began on this node, by outcome", requests),
+      gauge("shoal_sql_databases", "SQL databases that are open on this node", databases)
     ]
   }
 

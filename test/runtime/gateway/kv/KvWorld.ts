@@ -2,6 +2,7 @@
 import type { ControlApi, GatewayApi } from "../../../../src/contract/LinkApi.ts"
 import * as KvLink from "../../../../src/contract/protocol/KvLink.ts"
 import type * as KvNames from "../../../../src/contract/protocol/KvNames.ts"
+import type * as SqlLink from "../../../../src/contract/protocol/SqlLink.ts"
 import * as Channel from "../../../../src/os/Channel.ts"
 import { KvAccess } from "../../../../src/runtime/gateway/kv/KvAccess.ts"
 import * as Kv from "../../../../src/sdk/kv/Kv.ts"
@@ -46,7 +47,13 @@ export const make = async () => {
   const [link, control] = Channel.pair<ControlApi, GatewayApi>(setImmediate)
   const clock = await SimulatedClock.make()
   const logs: Array<unknown> = []
-  const access = new KvAccess({ link, clock, log: (entry) => void logs.push(entry) })
+  // Echoes the database's name.
+  const query = async ({ namespace }: SqlLink.Request): Promise<SqlLink.Done> => ({
+    _tag: "Done",
+    seq: 0,
+    value: Buffer.from(namespace)
+  })
+  const access = new KvAccess({ link, clock, log: (entry) => void logs.push(entry), query })
   const apply = makeStore()
   const seen: Array<KvLink.Operation> = []
   const abandoned: Array<KvLink.Operation> = []

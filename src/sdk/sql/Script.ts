@@ -41,9 +41,9 @@ const scan = (text: string, onTransaction?: (isOpen: boolean) => void) => {
   return { statements, rest: text.slice(restAt) }
 }
 
-/** The last statement needs no semicolon. */
-export const split = (text: string): ReadonlyArray<string> => {
-  const { rest, statements } = scan(`${text}\n;`)
+/** The last statement needs no semicolon. `BEGIN` and `COMMIT` are left out, after a call of `onTransaction`. */
+export const split = (text: string, onTransaction?: (isOpen: boolean) => void): ReadonlyArray<string> => {
+  const { rest, statements } = scan(`${text}\n;`, onTransaction)
   if (rest !== "") throw new Error("the SQL ends inside a string, a comment or a trigger")
   return statements
 }
@@ -127,3 +127,10 @@ export async function* requireEnd(
 
 export const quoteText = (text: string): string => `'${text.replaceAll("'", "''")}'`
 export const quoteName = (name: string): string => `"${name.replaceAll("\"", "\"\"")}"`
+
+export const defaultHistory = "d1_migrations"
+
+/** Creates the table of applied migrations, as Wrangler does. */
+export const createHistory = (table: string): string =>
+  `CREATE TABLE IF NOT EXISTS ${quoteName(table)} (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE, ` +
+  "applied_at TIMESTAMP DEFAULT CURRENT_TIMESTAMP NOT NULL)"

@@ -1,0 +1,104 @@
+/** The steps of a deploy that concern SQL databases, and the admin API's way to reach them. */
+import * as Effect from "effect/Effect"
+import * as Schema from "effect/Schema"
+import type * as Manifest from "../../contract/Manifest.ts"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
+import * as SqlLink from "../../contract/protocol/SqlLink.ts"
+import * as WorkerdLink from "../../contract/protocol/WorkerdLink.ts"
+import type * as Plans from "../../sdk/sql/Plans.ts"
+import * as AdminError from "../api/AdminError.ts"
+import * as ProgressStream from "../api/ProgressStream.ts"
+import { Catalog, type Deployment } from "../catalog/Catalog.ts"
+import { Kv } from "../kv/Kv.ts"
+import { LocalGateway } from "../placement/LocalGateway.ts"
+import * as VolumePeers from "../volumes/VolumePeers.ts"
+import * as DeployEnvironment from "./DeployEnvironment.ts"
+
+const Plan = Schema.Struct({
+  table: Schema.String,
+  migrations: Schema.Array(Schema.Struct({ name: Schema.String, statements: Schema.Array(Schema.String) })),
+  marked: Schema.optionalKey(Schema.Int),
+  isForced: Schema.optionalKey(Schema.Boolean)
+})
+const decodePlans = Schema.decodeEffect(Schema.fromJsonString(Schema.Record(Schema.String, Plan)))
+
+const toError = ({ message, reason }: SqlLink.Failure): AdminError.AdminError => {
+  if (reason === "full") return AdminError.of("full", message)
+  return AdminError.of(reason === "overloaded" ? "unavailable" : "sql-failed", message)
+}
+
+/** Returns the result of a request, which the caller declares. */
+export const send = Effect.fnUntraced(function*<A>(request: SqlLink.Request) {
+  const reply = yield* (yield* LocalGateway).sql(request)
+  if (reply._tag === "Failure") return yield* toError(reply)
+
+  const outcome: SqlLink.Outcome<A> = JSON.parse(new TextDecoder().decode(reply.value))
+  if ("result" in outcome) return outcome.result
+  return yield* AdminError.of(outcome.error.endsWith(SqlLink.notEmpty) ? "not-empty" : "sql-failed", outcome.error)
+})
+
+export const toBody = (value: unknown): Uint8Array => new TextEncoder().encode(JSON.stringify(value))
+
+/** Returns the migrations of a version, by binding. */
+export const readPlans = Effect.fnUntraced(function*(
+  manifest: Manifest.Manifest
+): Effect.fn.Return<Plans.Plans, AdminError.AdminError, Catalog> {
+  if (KvNames.databasesOf(manifest).length === 0) return {}
+  const subject = `cannot read the migrations of ${manifest.name}`
+  const text = yield* Effect.mapError(
+    (yield* Catalog).readFile(manifest, SqlLink.plansFile),
+    ({ detail }) => AdminError.unavailable(`${subject}: ${detail}`)
+  )
+  return yield* Effect.mapError(decodePlans(text ?? "{}"), () => AdminError.badRequest(`${subject}: they are invalid`))
+})
+
+/** Applies the migrations that a version's databases lack. */
+export const migrate = Effect.fnUntraced(function*(manifest: Manifest.Manifest) {
+  const plans = new Map(Object.entries(yield* readPlans(manifest)))
+  for (const [binding, namespace] of KvNames.databasesOf(manifest)) {
+    const plan = plans.get(binding)
+    if (plan === undefined) continue
+
+    const { hasCopy, migrations } = yield* Effect.mapError(
+      send<SqlLink.Changed>({ namespace, kind: "migrate", body: toBody(plan) }),
+      (error) => new AdminError.AdminError({ ...error, detail: `cannot migrate ${namespace}: ${error.detail}` })
+    )
+    for (const name of migrations) yield* ProgressStream.step(`applied the migration ${name} to ${namespace}`)
+    if (hasCopy) {
+      yield* ProgressStream.step(`\`shoal sql export ${namespace} FILE --previous\` has the data from before`)
+    }
+  }
+})
+
+/** Rejects a database that workerd could not use, or that would start empty while a volume has the function's D1 data. */
+export const validate = Effect.fnUntraced(function*(
+  request: Omit<Deployment, "bundle"> & { readonly startEmpty?: boolean }
+) {
+  const { name, options } = request
+  const databases = KvNames.databasesOf(request)
+  if (databases.length === 0) return
+  if (options?.workerd !== undefined) {
+    return yield* AdminError.badRequest(
+      `a Worker on workerd declares its databases to Wrangler: remove "sql" or "workerd"`
+    )
+  }
+
+  const volume = yield* VolumePeers.find(name)
+  if (volume?.paths.includes(WorkerdLink.dataPath) !== true || request.startEmpty === true) return
+
+  const live = yield* DeployEnvironment.findPrevious({ name })
+  const known = new Set([
+    ...live === undefined ? [] : KvNames.namespacesOf(live),
+    ...(yield* Effect.mapError((yield* Kv).namespaces, ({ message }) => AdminError.unavailable(message)))
+      .filter(({ keys }) => keys > 0).map(({ namespace }) => namespace)
+  ])
+  const [binding, namespace] = databases.find(([, each]) => !known.has(each)) ?? []
+  if (namespace === undefined) return
+  return yield* AdminError.of(
+    "data-left-behind",
+    `${namespace} would start empty, and leave the D1 data in the volume of ${name} behind. To move it, run ` +
+      `\`shoal stop ${name}\`, \`shoal sql export ${name} data.sql --database ${binding}\` and ` +
+      `\`shoal sql import ${namespace} data.sql\`, and deploy with --detach-volume ${WorkerdLink.dataPath}. ` +
+      "To go on without it, add --start-empty"
+  )
+})

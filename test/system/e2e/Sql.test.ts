@@ -1,0 +1,128 @@
+/** SQL databases on real, isolated nodes, as their operator sees them. The tests run in order. */
+import { afterAll, beforeAll, expect, it } from "@effect/vitest"
+import * as Fs from "node:fs"
+import * as Path from "node:path"
+import { DatabaseSync } from "node:sqlite"
+import * as Site from "./Site.ts"
+
+/** Runs the statements in its body as one batch. */
+const handler = `export default async (request, env) => {
+  try {
+    const statements = (await request.json()).map(([sql, ...values]) => env.DB.prepare(sql).bind(...values))
+    return Response.json((await env.DB.batch(statements)).at(-1).results)
+  } catch ({ code, message }) {
+    return Response.json({ code, message })
+  }
+}`
+const first = "CREATE TABLE notes (id INTEGER PRIMARY KEY, text TEXT NOT NULL, data BLOB)"
+
+let site: Site.Site
+beforeAll(async () => void (site = await Site.start(3, { args: ["--isolation=required"] })))
+afterAll(() => site?.cluster.stop())
+
+const write = (migrations: Record<string, string>, settings: object = {}): string =>
+  site.write("notes", {
+    "function.json": JSON.stringify({ sql: ["DB"], group: "app", limits: { timeoutMs: 60_000 }, ...settings }),
+    "index.js": handler,
+    ...Object.fromEntries(Object.entries(migrations).map(([name, sql]) => [`migrations/${name}`, sql]))
+  })
+const inFolder = (name: string): string => Path.join(site.cluster.folder, name)
+const askAt = (node: string, ...statement: ReadonlyArray<unknown>) =>
+  site.cluster.node(node).json<any>("/function/notes", [statement])
+const ask = (...statement: ReadonlyArray<unknown>) => askAt("n2", ...statement)
+const texts = async () => (await ask("SELECT text FROM notes ORDER BY id")).map(({ text }: any) => text)
+const fail = async (...args: ReadonlyArray<string>): Promise<string> => {
+  const { code, stderr, stdout } = await site.attempt(args)
+  expect(code, stdout + stderr).toBe(1)
+  return stderr
+}
+const deploy = async (folder: string): Promise<string> => {
+  const { code, stderr, stdout } = await site.attempt(["deploy", folder])
+  expect(code, stdout + stderr).toBe(0)
+  return stdout + stderr
+}
+const countOpen = async (node: string): Promise<number> =>
+  Number(/^shoal_sql_databases (\d+)/m.exec((await site.cluster.node(node).call("/metrics")).body)?.[1])
+
+it("migrates before it serves, and opens the database on one node", async () => {
+  expect(await deploy(write({ "0001_notes.sql": first }))).toContain("applied the migration 0001_notes.sql")
+  for (const node of ["n1", "n2", "n3"]) {
+    await expect.poll(() => askAt(node, "SELECT 1 AS one").catch(String)).toEqual([{ one: 1 }])
+    await askAt(node, "INSERT INTO notes (text) VALUES (?)", node)
+  }
+  expect(await texts()).toEqual(["n1", "n2", "n3"])
+  expect((await Promise.all(["n1", "n2", "n3"].map(countOpen))).sort()).toEqual([0, 0, 1])
+})
+
+it("stops a deploy at a failed or edited migration, and changes nothing", async () => {
+  const bad = { "0002_a.sql": "DELETE FROM notes", "0003_b.sql": "ALTER TABLE missing ADD x" }
+  const folder = write(bad)
+  expect(await fail("deploy", folder)).toContain("the migration 0003_b.sql failed, so the database is unchanged")
+  for (const name of Object.keys(bad)) Fs.rmSync(Path.join(folder, "migrations", name))
+  expect(await fail("deploy", write({ "0001_notes.sql": `${first} STRICT` }))).toContain("0001_notes.sql differs")
+  expect(await texts()).toEqual(["n1", "n2", "n3"])
+})
+
+it("keeps a copy from before a migration", async () => {
+  await deploy(write({ "0001_notes.sql": first, "0002_upper.sql": "UPDATE notes SET text = upper(text);" }))
+  expect(await texts()).toEqual(["N1", "N2", "N3"])
+
+  await site.run("sql", "export", "notes", inFolder("before.db"), "--previous")
+  using before = new DatabaseSync(inFolder("before.db"))
+  expect(before.prepare("SELECT group_concat(text) AS all_texts FROM notes").get()).toEqual({ all_texts: "n1,n2,n3" })
+
+  const importing = ["sql", "import", "notes", inFolder("before.db")]
+  expect(await fail(...importing)).toContain("the table notes has rows")
+  expect(await fail(...importing, "--overwrite")).toContain("no record of 0002_upper.sql")
+  await site.run(...importing, "--overwrite", "--mark-applied=0002_upper.sql")
+  expect(await texts()).toEqual(["n1", "n2", "n3"])
+})
+
+it("exports a dump that it can import, under both of the command's names", async () => {
+  await site.run("d1", "query", "notes", "UPDATE notes SET data = x'00ff' WHERE id = 1")
+  await site.run("d1", "export", "notes", inFolder("dump.sql"))
+  await site.run("sql", "import", "sql.spare", inFolder("dump.sql"))
+  const [{ results }] = JSON.parse(await site.run("sql", "query", "sql.spare", "SELECT * FROM notes LIMIT 1", "--json"))
+  expect(results).toEqual([{ id: 1, text: "n1", data: [0, 255] }])
+  expect(await fail("kv", "put", "sql.spare", "head", "x")).toContain("is a SQL database")
+})
+
+it("restores a backup over a live database only whole", async () => {
+  await site.run("backup", inFolder("backup.tar"))
+  await ask("INSERT INTO notes (text, data) VALUES ('later', randomblob(300000))")
+  const restore = ["restore", inFolder("backup.tar"), "--namespace=notes/sql.DB"]
+  expect(await site.run(...restore)).toContain("not restored: the database has rows")
+  expect(await texts()).toEqual(["n1", "n2", "n3", "later"])
+
+  await site.run(...restore, "--overwrite-keys")
+  await ask("INSERT INTO notes (text) VALUES ('after')")
+  await site.run("sql", "export", "notes", inFolder("restored.db"))
+  using restored = new DatabaseSync(inFolder("restored.db"))
+  expect(restored.prepare("SELECT text FROM notes").all().map(({ text }) => text)).toEqual(["n1", "n2", "n3", "after"])
+})
+
+it("can still delete when it is full", async () => {
+  await site.run("kv", "limit", "notes/sql.DB", "2MiB")
+  const insert = () => ask("INSERT INTO notes (text, data) VALUES ('big', randomblob(200000))")
+  let result = await insert()
+  for (let count = 0; count < 20 && Array.isArray(result); count++) result = await insert()
+  expect(result).toMatchObject({ code: "full" })
+  await expect.poll(async () => (await site.attempt(["doctor"])).stdout).toContain("a request to notes/sql.DB failed")
+
+  expect(await ask("DELETE FROM notes WHERE text = 'big'")).toEqual([])
+  expect(await insert()).toEqual([])
+  await ask("DELETE FROM notes WHERE text = 'big'")
+})
+
+it("fails only the query that never ends or outgrows its memory", async () => {
+  const numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)"
+  const hogs = { timeout: "count(*)", "too-large": "randomblob(100000)" }
+  for (const [code, column] of Object.entries(hogs)) {
+    const [hog, neighbor] = await Promise.all([
+      ask(`${numbers} SELECT ${column} FROM n`),
+      askAt("n1", "INSERT INTO notes (text) VALUES (?) RETURNING text", code)
+    ])
+    expect([hog.code, neighbor]).toEqual([code, [{ text: code }]])
+  }
+  expect(await texts()).toEqual(["n1", "n2", "n3", "after", "timeout", "too-large"])
+})
