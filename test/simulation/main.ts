@@ -57,6 +57,10 @@ export const simulations: Dispatcher.Entries = {
     file: "simulation/kv/main.ts",
     nodeFlags
   },
+  sql: {
+    summary: "SQL requests through crashes, competing owners and damaged caches, against one local SQLite",
+    file: "simulation/sql/main.ts"
+  },
   workflow: {
     summary: "Generated workflows, with a fault at each write, against the same code without replays",
     file: "simulation/workflow/main.ts",

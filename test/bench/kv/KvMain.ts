@@ -16,6 +16,7 @@ import * as Recovery from "./Recovery.ts"
 import * as Restart from "./Restart.ts"
 import * as Size from "./Size.ts"
 import * as Sleepers from "./Sleepers.ts"
+import * as Sql from "./Sql.ts"
 import * as Steps from "./Steps.ts"
 import * as Store from "./Store.ts"
 import * as Tickets from "./Tickets.ts"
@@ -63,6 +64,7 @@ const parts = new Map([
   ["watches", () => Watches.run(parse(Watches.defaults))],
   ["sleepers", () => Sleepers.run(parse(Sleepers.defaults))],
   ["commits", () => Commits.run(parse(Commits.defaults))],
+  ["sql", () => Sql.run(parse(Sql.defaults))],
   ["steps", () => Steps.run(parse(Steps.defaults))],
   ["jobs", () => Jobs.run(parse(Jobs.defaults))],
   ["tickets", () => Tickets.run(parse(Tickets.defaults))],

@@ -4,7 +4,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 . "$here/../conditions/namespaces.sh"
 
 if [[ "${1:-cost}" == cost && "$*" != *baselines=0* ]]; then . "$here/baselines.sh"; fi
-if [[ "${1:-steps}" =~ ^(steps|commits)$ ]]; then . "$here/durable.sh"; fi
+if [[ "${1:-steps}" =~ ^(steps|commits|sql)$ ]]; then . "$here/durable.sh"; fi
 
 SHOAL_TEST_INSTALLATION=$("$node" -e 'import(process.argv[1]).then(({ get }) => console.log(get().prefix))' "$here/../../tools/Installed.ts") || exit 2
 export SHOAL_TEST_INSTALLATION

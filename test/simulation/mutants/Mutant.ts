@@ -22,6 +22,7 @@ export interface Mutant {
     | "jobs"
     | "network"
     | "kv"
+    | "sql"
     | "workflow"
     | "lifecycle"
     | "real"

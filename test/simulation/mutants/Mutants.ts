@@ -8,6 +8,7 @@ import * as Lease from "../lease/Mutants.ts"
 import * as Lifecycle from "../lifecycle/Mutants.ts"
 import * as Network from "../network/Mutants.ts"
 import * as Replicated from "../replicated/Mutants.ts"
+import * as Sql from "../sql/Mutants.ts"
 import type { Mutant } from "./Mutant.ts"
 
 export const all: ReadonlyArray<Mutant> = [
@@ -16,6 +17,7 @@ export const all: ReadonlyArray<Mutant> = [
   ...Lease.all,
   ...Network.all,
   ...Kv.all,
+  ...Sql.all,
   ...Workflow.all,
   ...Lifecycle.all
 ]

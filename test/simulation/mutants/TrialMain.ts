@@ -43,6 +43,7 @@ const simulate = async ({ features, only, seed, simulation, size }: Run): Promis
     if (run === undefined) throw new Error(`unknown scenario: ${only}`)
     return run().then(() => [], (error: unknown) => [`[continues] ${String(error)}`])
   }
+  if (simulation === "sql") return (await (await import("../sql/History.ts")).run({ seed })).violations
   if (simulation === "network") return (await import("../network/Conditions.ts")).run(only as never, { seed })
   if (simulation === "jobs") return (await import("../lease/Outages.ts")).run({ seed, only })
   const options = { seed, size, only: [only] as Array<never> }

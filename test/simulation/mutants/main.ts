@@ -10,7 +10,7 @@ import * as Trials from "./Trials.ts"
 const usage = `Usage: npm run sim -- mutants [NAME...] [--record] [--from S] [--seeds N]
 
 Tries each mutant's recorded seed, and searches for another if that one misses. A name selects a mutant, or those of a
-simulation: contract, maps, election, lease, jobs, network, kv, workflow, lifecycle or real. The default is all but real, which runs
+simulation: contract, maps, election, lease, jobs, network, kv, sql, workflow, lifecycle or real. The default is all but real, which runs
 a fixed scenario on real processes and needs root.
 
   --record   save the seeds that were found in seeds.json, which shortens the next run

@@ -6,6 +6,7 @@
  *
  * Invariants: Q1 (an outcome is returned only once all that it saw or wrote is in the store), Q2 (a request applies at
  * most once), Q3 (a page that fails its checksum is neither stored nor served). */
+import { randomBytes } from "node:crypto"
 import * as Path from "node:path"
 import * as SqlLink from "../../../contract/protocol/SqlLink.ts"
 import * as SqliteError from "../../../os/SqliteError.ts"
@@ -29,6 +30,8 @@ export interface Options extends Connection.Options, Group.Hooks {
   /** Belongs to this database alone. */
   readonly directory: string
   readonly warn: (message: string) => void
+  /** A simulation sets the remaining options. */
+  readonly makeId?: () => string
   readonly window?: Window
   /** See `Folding.isDue`. */
   readonly minFoldWeight?: number
@@ -40,6 +43,8 @@ interface Job extends Group.Job {
 
 const maxGroupSize = 128
 const maxTries = 8
+
+const randomId = (): string => randomBytes(9).toString("base64url")
 
 const isFull = (error: unknown): error is KvError => error instanceof KvError && error.code === "full"
 
@@ -71,9 +76,10 @@ export class Database {
   #isStale = true
 
   constructor(options: Options) {
-    const { directory, store, window } = options
+    const { directory, makeId = randomId, store, window } = options
+    const cache = new Cache(Path.join(directory, "cache.db"), options)
     this.#options = options
-    this.#writer = new Writer(store, new Follower(store, new Cache(Path.join(directory, "cache.db"), options), window))
+    this.#writer = new Writer(store, new Follower(store, cache, window), makeId)
     this.#upkeep = new Upkeep(this.#writer, options)
     this.#uploads = new Uploads(Path.join(directory, "upload.db"))
   }

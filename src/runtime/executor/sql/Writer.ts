@@ -1,6 +1,5 @@
 /** Changes a database in the store. Every write is conditional on `head`, so any number of processes may try at once,
  * and one that is behind only fails. */
-import { randomBytes } from "node:crypto"
 import * as Format from "../../../sdk/sql/Format.ts"
 import type { Draft } from "./Cache.ts"
 import type { Follower, Position } from "./Follower.ts"
@@ -16,8 +15,6 @@ export const maxOutcomeBytes = 8 * 1024
 /** With one more value, a batch still fits in a transaction. */
 const batchBytes = 512 * 1024
 const batchKeys = 64
-
-export const makeId = (): string => randomBytes(9).toString("base64url")
 
 /** Groups values into transactions. */
 export function* toBatches(puts: Iterable<Put>): Generator<ReadonlyArray<Put>> {
@@ -66,8 +63,10 @@ export class Writer {
   readonly follower: Follower
   /** Set once it has stored keys ahead of their commit, which may have failed. */
   hasLeftovers = false
+  readonly #makeId: () => string
 
-  constructor(store: Store, follower: Follower) {
+  constructor(store: Store, follower: Follower, makeId: () => string) {
+    this.#makeId = makeId
     this.store = store
     this.follower = follower
   }
@@ -100,7 +99,7 @@ export class Writer {
     const from = this.position
     const { head: parent } = from
     const seq = parent.seq + 1
-    const id = makeId()
+    const id = this.#makeId()
     const head: Format.Head = {
       ...parent,
       seq,
@@ -144,7 +143,7 @@ export class Writer {
     const { pages, sum } = this.follower.cache.file
     const { head: parent } = from
     const seq = parent.seq + 1
-    const id = makeId()
+    const id = this.#makeId()
     const generation = Format.generationOf(seq, id)
     for (const puts of toBatches(this.chunksOf(generation, Array(Format.countChunks(pages)).keys()))) {
       await this.write({ puts, usesReserve: false }, from)

@@ -5,13 +5,14 @@
  * its receipts reach back far enough. No clock takes part in that.
  *
  * Invariants: Q2 (a request applies at most once), M5 (the table of positions and the retries are bounded). */
-import { randomBytes } from "node:crypto"
 import * as SqlLink from "../../../contract/protocol/SqlLink.ts"
 import * as Bounded from "../../../os/Bounded.ts"
 import * as Clock from "../../../os/Clock.ts"
 
 export interface Options {
   readonly clock: Clock.Clock
+  /** Starts the ID of each request. No other caller may ever use it. */
+  readonly prefix: string
   /** Sends an attempt to the database's current owner. */
   readonly send: (request: SqlLink.Request, attempt: SqlLink.Attempt) => Promise<SqlLink.Reply>
   /** Reads the number of a database's latest commit from the store. */
@@ -41,7 +42,6 @@ const outdated = SqlLink.failure("overloaded", "the database has changed too muc
 export class Caller {
   readonly #options: Options
   readonly #positions = new Map<string, Position>()
-  readonly #prefix = randomBytes(9).toString("base64url")
   #count = 0
 
   constructor(options: Options) {
@@ -65,7 +65,7 @@ export class Caller {
   async run(request: SqlLink.Request): Promise<SqlLink.Done | SqlLink.Failure> {
     const { clock, send } = this.#options
     const { kind, namespace } = request
-    const id = this.#prefix + (this.#count++).toString(36)
+    const id = this.#options.prefix + (this.#count++).toString(36)
     /** The position of the first attempt whose outcome is unknown. */
     let doubtedAfter: number | undefined
     let deadline: number | undefined

@@ -1,5 +1,6 @@
 /** Sends the requests of this node's instances and operators to each database's owner, and serves those that this node
  * owns. It loads with the first request. */
+import { randomBytes } from "node:crypto"
 import type * as Link from "../../../contract/protocol/Link.ts"
 import * as SqlLink from "../../../contract/protocol/SqlLink.ts"
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
@@ -53,7 +54,12 @@ export class SqlRouter {
       warn,
       issue: (namespace) => options.kv.issueOwner(namespace)
     })
-    this.#caller = new Caller({ clock, send: this.#send, readSeq: this.#readSeq })
+    this.#caller = new Caller({
+      clock,
+      prefix: randomBytes(9).toString("base64url"),
+      send: this.#send,
+      readSeq: this.#readSeq
+    })
   }
 
   get processes(): number {

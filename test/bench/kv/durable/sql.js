@@ -1,0 +1,20 @@
+// Repeats one kind of request to a SQL database, or a put to the store.
+const any = (count) => Math.floor(Math.random() * count)
+const text = () => crypto.randomUUID().repeat(3)
+
+const operations = {
+  async read({ DB }, { users }) {
+    const email = `user${any(users)}@example.com`
+    const user = await DB.prepare("SELECT * FROM users WHERE email = ?").bind(email).first()
+    if (user?.email !== email) throw new Error(`${email} is missing`)
+  },
+  insert: ({ DB }, { users }) => DB.prepare("INSERT INTO events (user, body) VALUES (?, ?)").bind(any(users), text()).run(),
+  put: ({ KV }) => KV.put(`event/${any(1e9)}`, text()),
+  exec: ({ DB }, { sql }) => DB.exec(sql)
+}
+
+export default async (request, env) => {
+  const { operation, repeat = 1, ...options } = await request.json()
+  for (let i = 0; i < repeat; i++) await operations[operation](env, options)
+  return Response.json(repeat)
+}
