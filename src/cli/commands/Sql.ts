@@ -84,22 +84,13 @@ const measure = (file: string, maxBytes = Infinity): Effect.Effect<number, Comma
     return bytes
   })
 
-/** A script that rolls back, or that was cut off inside its transaction, must not be committed. */
-const split = (text: string): ReadonlyArray<string> => {
-  let isOpen = false
-  const statements = Script.split(text, (opens) => isOpen = opens)
-  if (isOpen) throw new Error("it has a BEGIN but no COMMIT")
-  if (statements.length === 0) throw new Error("it has no statements")
-  return statements
-}
-
 const toJson = (value: unknown): unknown =>
   typeof value === "object" && value !== null ? Array.from(Uint8Array.fromBase64(Reflect.get(value, "blob"))) : value
 
 const run = Effect.fnUntraced(function*({ namespace, server }: SqlTransfer.Target, text: string) {
   const { results } = yield* AdminClient.call(server, "POST /system/sql/query", {
     query: { namespace },
-    payload: { statements: yield* SqlFile.attempt("cannot run the SQL", () => split(text)) },
+    payload: { statements: yield* SqlFile.attempt("cannot run the SQL", () => Script.splitClosed(text)) },
     reads: SqlSchemas.Results,
     timeout: SqlTransfer.timeout
   })

@@ -10,7 +10,7 @@ import type * as SqlLink from "../../contract/protocol/SqlLink.ts"
 import { Client } from "../../sdk/kv/Client.ts"
 import * as Wire from "../../sdk/kv/Wire.ts"
 import { Database } from "./sql/Database.ts"
-import { FrameSocket } from "./sql/FrameSocket.ts"
+import * as Frames from "./sql/Frames.ts"
 import * as Marker from "./sql/Marker.ts"
 import type { PageFile } from "./sql/PageFile.ts"
 import * as Store from "./sql/Store.ts"
@@ -21,6 +21,8 @@ const scanShare = 0.1
 
 const { env } = process
 const client = new Client({ url: new URL(env[KvNames.urlVariable] ?? ""), token: env[KvNames.tokenVariable] ?? "" })
+const socket = new Net.Socket({ fd: Marker.descriptors.pipe })
+const send = Frames.makeWriter((frames) => Wire.write(socket, frames), process.nextTick)
 const mark = Marker.makeWriter(Marker.descriptors.marker)
 
 /** The kernel normally serves the file from memory. Once any of it has come from the disk, all of it is verified. */
@@ -40,7 +42,7 @@ const database = new Database({
   store: Store.make(client.run, env[KvNames.bindingsVariable] ?? ""),
   directory: process.argv[2] ?? "",
   now: Date.now,
-  warn: (message) => pipe.send(0, { _tag: "Warning", message }, Wire.noValue),
+  warn: (message) => send(0, { _tag: "Warning", message }),
   onRun: (attempt) => mark(attempt?.id),
   onRead: makeDiskCheck()
 })
@@ -59,13 +61,9 @@ const serve = async (id: number, attempt: SqlLink.Attempt, body: Buffer): Promis
 
   const reply = await database.run(attempt, body)
   waiting--
-  pipe.send(id, { ...reply, value: undefined }, reply._tag === "Done" ? reply.value : Wire.noValue)
+  Frames.sendReply(send, id, reply)
 }
 
-const socket = new Net.Socket({ fd: Marker.descriptors.pipe }).on("close", () => process.exit())
-const pipe: FrameSocket = new FrameSocket(
-  socket,
-  (id, fields, body) => void serve(id, Object(fields), body),
-  process.nextTick
-)
-pipe.send(0, { _tag: "Ready" }, Wire.noValue)
+const read = Frames.makeReader((id, fields, body) => void serve(id, Object(fields), body), () => socket.destroy())
+socket.on("data", read).on("error", () => socket.destroy()).on("close", () => process.exit())
+send(0, { _tag: "Ready" })

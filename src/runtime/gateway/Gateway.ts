@@ -194,7 +194,7 @@ interface Parts extends Drain.Parts {
 }
 
 const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
-  const { clock = Clock.system, executor, http, link, log, self, tcp = Tcp.plain } = options
+  const { clock = Clock.system, executor, link, log, self, tcp = Tcp.plain } = options
   const tuned: Tuning = { ...tuning, ...options.tuning }
   const metrics = new GatewayMetrics()
   const known: ControlState = { view: false, catalog: false, executor: false, epoch: 0, members: [] }
@@ -235,10 +235,29 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
     dispatcher,
     versionOf: (version) => router.functions.versions.get(version),
     metrics,
-    onSql: (stream, head) => sql.accept(stream, head),
+    onSql: (stream) => sql.accept(stream),
     onLeaving: (from, confirm) => peers.leave(from, confirm),
     onInvalid: (reason, from) => warn("rejected a data connection", { reason, from })
   })
+  const core = { ...clock, dispatcher, known, kv, link, log, metrics, peers, sql }
+  const { connectionLimit, listeners, router } = makeFront(options, { ...core, bound, clock, routes, tuned, values })
+  const parts = { ...core, router, connectionLimit, listener, listeners }
+  return { ...parts, sweeper, cleanup: makeCleanup(parts), unsealer, masks: options.masks }
+}
+
+/** Creates what faces clients. */
+const makeFront = (
+  options: Options,
+  parts: Pick<Parts, "dispatcher" | "known" | "kv" | "metrics" | "peers" | "sql"> & {
+    readonly bound: ReadonlySet<string>
+    readonly clock: Clock.Clock
+    readonly routes: RouteCache.RouteCache
+    readonly tuned: Tuning
+    readonly values: ValueFeed
+  }
+): Pick<Parts, "connectionLimit" | "listeners" | "router"> => {
+  const { executor, http, link, log, self } = options
+  const { bound, clock, dispatcher, known, kv, metrics, peers, routes, sql, tuned, values } = parts
   const read = () => gauges({ dispatcher, executor, routes, peers, connectionLimit, sql })
   const router = new Router.Router({
     ...options.clients,
@@ -262,21 +281,7 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const connectionLimit = new ConnectionLimit({ ...options.clients, ...clock, server: router.server, metrics, log })
   const listeners = new Listeners({ ...options, server: router.server, admit: (each) => connectionLimit.admit(each) })
   options.telemetry?.measure(() => metrics.families(read()))
-  const parts = {
-    ...clock,
-    router,
-    connectionLimit,
-    metrics,
-    listener,
-    listeners,
-    dispatcher,
-    peers,
-    link,
-    log,
-    kv,
-    sql
-  }
-  return { ...parts, known, sweeper, cleanup: makeCleanup(parts), unsealer, masks: options.masks }
+  return { connectionLimit, listeners, router }
 }
 
 /** Instances reach their databases through the store's listener, and a database's process reaches its keys there. */

@@ -48,6 +48,14 @@ export const split = (text: string, onTransaction?: (isOpen: boolean) => void): 
   return statements
 }
 
+/** Like `split`, for a script that runs as one transaction. One that leaves its own open may be truncated. */
+export const splitClosed = (text: string): ReadonlyArray<string> => {
+  const transaction = { isOpen: false }
+  const statements = split(text, (isOpen) => transaction.isOpen = isOpen)
+  if (transaction.isOpen) throw new Error("it has a BEGIN but no COMMIT")
+  return statements
+}
+
 /** Splits a script of any size. It is rejected as truncated if it ends inside a statement or a transaction. */
 export async function* stream(chunks: AsyncIterable<string> | Iterable<string>): AsyncGenerator<ReadonlyArray<string>> {
   let pending = ""

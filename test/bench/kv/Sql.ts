@@ -8,8 +8,8 @@ import { median } from "../Row.ts"
 import * as Engines from "./Engines.ts"
 import * as Store from "./Store.ts"
 
-/** `warm` is the number of seconds for which each engine runs first. */
-export const defaults = { only: "cost,rows,crash", rounds: 5, seconds: 2, warm: 20, megabytes: 100 }
+/** `warm` is the number of seconds for which each engine runs first. `entries` nodes take the calls. */
+export const defaults = { only: "cost,rows,crash", entries: 1, rounds: 5, seconds: 2, warm: 20, megabytes: 100 }
 type Options = typeof defaults
 
 interface Case {
@@ -22,7 +22,8 @@ interface Case {
 const repeat = 10
 const fewUsers = 10_000
 
-const exec = (sql: string, node = 0): Promise<unknown> => Engines.post(node, "/function/sql", { operation: "exec", sql })
+const exec = (sql: string, node = 0): Promise<unknown> =>
+  Engines.post(node, "/function/sql", { operation: "exec", sql })
 
 const series = (from: number, to: number): string =>
   `(WITH RECURSIVE n(i) AS (SELECT ${from} UNION ALL SELECT i + 1 FROM n WHERE i + 1 < ${to}) SELECT i FROM n)`
@@ -54,18 +55,28 @@ const measureCosts = async (shoal: Engines.Engine, options: Options): Promise<vo
   }
   await measure({ engine: shoal, operation: "put" }, 32, options.warm / 4)
 
-  const goals = [["read", 32, postgres, "read", 1], ["insert", 32, postgres, "insert", 2], ["insert", 1, shoal, "put", 1.3]] as const
+  const goals = [
+    ["read", 32, postgres, "read", 1],
+    ["insert", 32, postgres, "insert", 2],
+    ["insert", 1, shoal, "put", 1.3]
+  ] as const
   for (const [operation, callers, engine, other, goal] of goals) {
     const [ours, theirs] = await compare([{ engine: shoal, operation }, { engine, operation: other }], callers, options)
     const ratio = Engines.ratio(ours, theirs)
-    report(`${operation} with ${callers} callers costs ${ratio.toFixed(2)} times ${engine.name}'s ${other}, of ${goal}`, ratio <= goal)
+    report(
+      `${operation} with ${callers} callers costs ${ratio.toFixed(2)} times ${engine.name}'s ${other}, of ${goal}`,
+      ratio <= goal
+    )
   }
 }
 
 const measureGrowth = async (engine: Engines.Engine, options: Options): Promise<void> => {
-  const run = (users: number) => compare(["read", "insert"].map((operation) => ({ engine, operation, users })), 32, options)
+  const run = (users: number) =>
+    compare(["read", "insert"].map((operation) => ({ engine, operation, users })), 32, options)
   const addEvents = (count: number, users: number) =>
-    exec(`INSERT INTO events (user, body) SELECT abs(random()) % ${users}, hex(randomblob(54)) FROM ${series(0, count)}`)
+    exec(
+      `INSERT INTO events (user, body) SELECT abs(random()) % ${users}, hex(randomblob(54)) FROM ${series(0, count)}`
+    )
 
   await exec("DELETE FROM events")
   await addEvents(2 * fewUsers, fewUsers)
@@ -85,7 +96,9 @@ const findOwner = async (): Promise<number> => {
 
 const measureCrash = async ({ megabytes, rounds }: Options): Promise<void> => {
   await exec("DELETE FROM events; CREATE TABLE ballast (data)")
-  for (let size = 0; size < megabytes; size += 5) await exec(`INSERT INTO ballast SELECT randomblob(1000) FROM ${series(0, 4880)}`)
+  for (let size = 0; size < megabytes; size += 5) {
+    await exec(`INSERT INTO ballast SELECT randomblob(1000) FROM ${series(0, 4880)}`)
+  }
 
   const pauses = await Fleet.inTurn(Engines.range(rounds), async () => {
     // Only a restart closes the database on the nodes that have taken it over before.
@@ -121,7 +134,8 @@ export const run = async (options: Options): Promise<void> => {
     CREATE TABLE events (id INTEGER PRIMARY KEY, user INTEGER, body TEXT); CREATE INDEX by_user ON events (user)`)
   await addUsers(0, fewUsers)
   await Store.awaitHolders(Engines.nodes)
-  const send: Engines.Engine["send"] = (body, caller) => Engines.post((caller + 1) % 3, "/function/sql", body)
+  const send: Engines.Engine["send"] = (body, caller) =>
+    Engines.post((1 + caller % options.entries) % 3, "/function/sql", body)
   const shoal = { name: "shoal", clocks, send }
 
   const parts = options.only.split(",")

@@ -204,7 +204,9 @@ export class Cluster {
     if (size < 4096) return
 
     const descriptor = Fs.openSync(file, "r+")
-    const ends = victim === "log" ? [size] : Array.from({ length: Math.floor(size / 4096) - 1 }, (_, at) => 4096 * (at + 2))
+    const ends = victim === "log"
+      ? [size]
+      : Array.from({ length: Math.floor(size / 4096) - 1 }, (_, at) => 4096 * (at + 2))
     const share = agenda.pick([0.1, 0.5])
     for (const end of ends) {
       if (victim === "log" || agenda.chance(share)) Fs.writeSync(descriptor, agenda.bytes(2), 0, 2, end - 2)

@@ -5,4 +5,4 @@ it.each([1, 2, 3, 4, 5, 6])("agrees with one local SQLite through faults, with s
   const { acknowledged, violations } = await History.run({ seed })
   expect(violations, `replay with npm run sim -- sql --seeds 1 --from ${seed}`).toEqual([])
   expect(acknowledged).toBeGreaterThan(40)
-}, 30_000)
+})

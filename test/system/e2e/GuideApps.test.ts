@@ -223,6 +223,16 @@ example("moves a message that keeps failing to its dead-letter queue", {
   await site.expectLogged("mail", "gave up on the message")
 })
 
+example("keeps notes in a SQL database", {
+  "function.json": guide("sql", `{ "sql": ["DB"] }`),
+  "migrations/0001_notes.sql": guide("sql", "CREATE TABLE notes"),
+  "index.ts": guide("sql", "export default")
+}, async ({ deploy }) => {
+  await deploy("shoal deploy . --name sql-notes", tiny)
+  expect(await post("sql-notes", "milk")).toBe(`{"id":1,"text":"milk"}`)
+  expect(await get("sql-notes")).toBe(`[{"id":1,"text":"milk"}]`)
+})
+
 example("uploads only the key-value client of Shoal", {
   "package.json": `{ "devDependencies": { "shoal": "*" }, "scripts": { "start": "node server.js" } }`,
   "server.js": `const stats = require("shoal/kv").Kv.open("STATS")

@@ -126,3 +126,34 @@ it("fails only the query that never ends or outgrows its memory", async () => {
   }
   expect(await texts()).toEqual(["n1", "n2", "n3", "after", "timeout", "too-large"])
 })
+
+it("gives a preview an empty database, guards a renamed binding, and limits a token", async () => {
+  const writeShop = (sql: object) =>
+    site.write("shop", {
+      "shoal.json": JSON.stringify({ name: "shop", functions: ["api", "reader"] }),
+      "api/function.json": JSON.stringify({ sql: { DB: "orders", ...sql } }),
+      "api/index.js": handler,
+      "api/migrations/DB/1.sql": "CREATE TABLE orders (id)",
+      "reader/function.json": JSON.stringify({ sql: { DB: "orders" } }),
+      "reader/index.js": handler
+    })
+  const count = (name: string) =>
+    site.cluster.node("n2").json(`/function/${name}`, [["SELECT count(*) AS count FROM orders"]])
+  await deploy(writeShop({ OWN: true }))
+  await site.run("sql", "query", "api", "--database=DB", "INSERT INTO orders VALUES (1)")
+  await site.run("sql", "query", "api/sql.OWN", "CREATE TABLE own (id)")
+  await site.run("deploy", writeShop({ OWN: true }), "--preview=one")
+  expect([await count("reader"), await count("reader--one--shop")]).toEqual([[{ count: 1 }], [{ count: 0 }]])
+
+  await site.run("remove", "--project=shop", "--preview=one", "--yes")
+  expect(await site.run("kv", "list")).not.toContain("--one--")
+
+  expect(await fail("deploy", writeShop({ NEW: true }))).toContain(`"sql": { "NEW": "./OWN" }`)
+  await deploy(writeShop({ NEW: "./OWN" }))
+  expect(await site.run("sql", "query", "api", "--database=NEW", "SELECT name FROM sqlite_schema")).toContain("own")
+
+  const created = await site.run("token", "create", "orders", "--scope=deploy", "--namespace=sql.orders", "--json")
+  const env = { SHOAL_TOKEN: JSON.parse(created).token }
+  const attempt = async (name: string) => (await site.attempt(["sql", "query", name, "SELECT 1"], { env })).code
+  expect([await attempt("sql.orders"), await attempt("notes/sql.DB")]).toEqual([0, 1])
+})

@@ -25,6 +25,7 @@ export const clusters: ReadonlyArray<string> = [
   "Isolation",
   "Groups",
   "KvBindings",
+  "Sql",
   // The manual's functions
   "GuideApps",
   // The same workflows on Cloudflare's local engine

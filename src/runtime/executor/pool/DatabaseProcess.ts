@@ -10,14 +10,16 @@ import process from "node:process"
 import { fileURLToPath } from "node:url"
 import type * as Executor from "../../../contract/protocol/Executor.ts"
 import * as SqlLink from "../../../contract/protocol/SqlLink.ts"
+import * as Clock from "../../../os/Clock.ts"
 import * as Directory from "../../../os/Directory.ts"
 import * as PackageFile from "../../../os/PackageFile.ts"
 import type { Fields } from "../../../sdk/kv/Operations.ts"
+import * as Wire from "../../../sdk/kv/Wire.ts"
 import * as Autogroup from "../host/Autogroup.ts"
 import * as Priority from "../host/Priority.ts"
 import { MemoryMonitor } from "../sandbox/MemoryMonitor.ts"
 import type { Sandbox } from "../sandbox/Sandbox.ts"
-import { FrameSocket } from "../sql/FrameSocket.ts"
+import * as Frames from "../sql/Frames.ts"
 import * as Marker from "../sql/Marker.ts"
 import type { Resident } from "./MemoryBudget.ts"
 
@@ -26,6 +28,7 @@ export interface Options extends Executor.DatabaseSpec {
   readonly sandbox: Sandbox | undefined
   readonly scratch: string
   readonly nice: number
+  readonly clock: Clock.Clock
 }
 
 interface Pending {
@@ -61,10 +64,10 @@ export class DatabaseProcess implements Executor.Database, Resident {
   readonly #directory: string
   readonly #marker: number
   readonly #child: ChildProcess
-  readonly #pipe: FrameSocket
+  readonly #send: Frames.Send
   readonly #pending = new Map<number, Pending>()
   #monitor: MemoryMonitor | undefined
-  #watch: NodeJS.Timeout | undefined
+  #stopWatch: Clock.Cancel | undefined
   #mark = { text: "", ageMs: 0 }
   /** The reply to the request that was running when the process ended. */
   #verdict: { readonly request?: string; readonly failure: SqlLink.Failure } | undefined
@@ -97,7 +100,10 @@ export class DatabaseProcess implements Executor.Database, Resident {
     }).then(() => this.#onExit())
     child.stderr?.setEncoding("utf8").on("data", (text: string) => this.#errors = (this.#errors + text).slice(0, 2000))
     const socket = child.stdio[Marker.descriptors.pipe] as Net.Socket
-    this.#pipe = new FrameSocket(socket, (...frame) => this.#receive(...frame), setImmediate)
+    const read = Frames.makeReader((...frame) => this.#receive(...frame), () => socket.destroy())
+    // The process exits when its socket closes, and its exit answers every attempt.
+    socket.on("data", read).on("error", () => socket.destroy())
+    this.#send = Frames.makeWriter((frames) => Wire.write(socket, frames), queueMicrotask)
     if (child.pid === undefined) return
 
     Priority.lower(nice, child.pid)
@@ -106,9 +112,9 @@ export class DatabaseProcess implements Executor.Database, Resident {
 
   send(attempt: SqlLink.Attempt, body: Uint8Array, done: Pending["done"]): void {
     this.#pending.set(++this.#lastId, { attempt, done })
-    this.#pipe.send(this.#lastId, attempt, body)
+    this.#send(this.#lastId, attempt, body)
     this.#lastId %= 2 ** 30
-    this.#watch ??= setInterval(() => this.#check(), watchMs).unref()
+    this.#stopWatch ??= Clock.repeat(this.#options.clock, watchMs, () => this.#check())
     this.#monitor?.wake()
   }
 
@@ -129,7 +135,7 @@ export class DatabaseProcess implements Executor.Database, Resident {
 
     const pending = this.#pending.get(id)
     this.#pending.delete(id)
-    pending?.done(Object.assign(Object(fields), { value }))
+    pending?.done(Frames.toReply(fields, value))
   }
 
   async #measure(): Promise<void> {
@@ -150,8 +156,8 @@ export class DatabaseProcess implements Executor.Database, Resident {
     const isIdle = this.#pending.size === 0
     this.#mark = { text, ageMs: text === this.#mark.text && !isIdle ? this.#mark.ageMs + watchMs : 0 }
     if (isIdle) {
-      clearInterval(this.#watch)
-      this.#watch = undefined
+      this.#stopWatch?.()
+      this.#stopWatch = undefined
     }
 
     const running = this.#pending.values().find(({ attempt }) => attempt.id === request)
@@ -164,7 +170,7 @@ export class DatabaseProcess implements Executor.Database, Resident {
 
   async #onExit(): Promise<Executor.ExitReason> {
     const { sandbox } = this.#options
-    clearInterval(this.#watch)
+    this.#stopWatch?.()
     this.#monitor?.close()
     const lacksMemory = sandbox?.isOutOfMemory === true || this.#errors.includes("heap out of memory")
     const message = this.#errors.trim() || `it exited with ${this.#child.exitCode ?? this.#child.signalCode}`

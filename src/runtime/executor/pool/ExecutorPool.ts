@@ -296,6 +296,7 @@ export class ExecutorPool implements Executor.Executor {
     const database = new DatabaseProcess({
       ...spec,
       nice,
+      clock: this.#clock,
       sandbox: this.#sandboxes?.empty(),
       scratch: this.scratchDirectory
     })

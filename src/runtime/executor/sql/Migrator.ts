@@ -14,8 +14,14 @@ export interface Step extends SqlLink.Migration {
 }
 
 /** Ignores the changes that a formatter makes. */
-const digestOf = ({ statements }: SqlLink.Migration): string =>
-  hash("sha256", statements.join(";").replace(/('[^']*')|--.*|[\s`"]/g, "$1").toLowerCase(), "base64url")
+const digestOf = ({ statements }: SqlLink.Migration): string => {
+  const token = /('[^']*')|(\w+)|--.*|\/\*[^]*?\*\/|[\s`"]/g
+  const essence = statements.join(";").replace(
+    token,
+    (_, text?: string, word?: string) => text ?? word?.toLowerCase() ?? ""
+  )
+  return hash("sha256", essence, "base64url")
+}
 
 const changesRows = ({ statements }: SqlLink.Migration): boolean =>
   statements.some((sql) => !/^(?:CREATE|PRAGMA|SELECT)\b|^ALTER\s+TABLE\s+\S+\s+ADD\b/i.test(sql))

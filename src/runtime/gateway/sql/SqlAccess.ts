@@ -20,13 +20,15 @@ export class SqlAccess {
     )
   }
 
-  async run(request: SqlLink.Request): Promise<SqlLink.Done | SqlLink.Failure> {
-    return (this.router ?? await this.#load()).run(request)
+  run(request: SqlLink.Request): Promise<SqlLink.Done | SqlLink.Failure> {
+    return this.router?.run(request) ?? this.#load().then((router) => router.run(request))
   }
 
-  /** Returns false if the stream is not a peer's attempt. */
-  accept(stream: MuxStream, head: Uint8Array): boolean {
-    return SqlHop.serve(stream, head, async (...attempt) => (this.router ?? await this.#load()).serve(...attempt))
+  accept(stream: MuxStream): void {
+    SqlHop.serve(
+      stream,
+      (...attempt) => this.router?.serve(...attempt) ?? this.#load().then((_) => _.serve(...attempt))
+    )
   }
 
   async close(): Promise<void> {

@@ -1,61 +1,127 @@
-/** Carries an attempt to the node that owns its database, on a stream of the data connection. Each direction has a head
- * in JSON, and then the body or the outcome. */
+/** Carries attempts to the nodes that own their databases. Those of one turn share a stream of the data connection, which
+ * ends with the last reply. */
 import * as KvNames from "../../../contract/protocol/KvNames.ts"
+import type * as Link from "../../../contract/protocol/Link.ts"
 import type { MuxStream } from "../../../contract/protocol/MuxStream.ts"
 import * as SqlLink from "../../../contract/protocol/SqlLink.ts"
+import type { Fields } from "../../../sdk/kv/Operations.ts"
+import * as Wire from "../../../sdk/kv/Wire.ts"
+import * as Frames from "../../executor/sql/Frames.ts"
 import * as Hop from "../forward/Hop.ts"
-
-export const encodeHead = ({ namespace }: SqlLink.Request, attempt: SqlLink.Attempt): Uint8Array =>
-  Buffer.from(JSON.stringify({ sql: namespace, ...attempt }))
-
-const decodeAttempt = (
-  { after, id, isRetry, kind }: Readonly<Record<string, unknown>>
-): SqlLink.Attempt | undefined => {
-  const known = SqlLink.kinds.find((each) => each === kind)
-  const isValid = typeof id === "string" && /^[\w-]{1,40}$/.test(id) && typeof after === "number" && known !== undefined
-  return isValid ? { id, kind: known, after, isRetry: isRetry === true } : undefined
-}
-
-const collect = (stream: MuxStream, maxBytes: number, onEnd: (bytes: Buffer) => void): void => {
-  const chunks: Array<Uint8Array> = []
-  let bytes = 0
-  stream.onData = (chunk) => {
-    bytes += chunk.length
-    if (bytes > maxBytes) return stream.error(Hop.failedCode("body-too-large"), "")
-    chunks.push(chunk)
-    stream.consumed(chunk.length)
-  }
-  stream.onEnd = () => onEnd(Buffer.concat(chunks))
-}
-
-/** Calls `done` once, unless the caller cancels the stream. */
-export const send = (stream: MuxStream, body: Uint8Array, done: (reply: SqlLink.Reply | undefined) => void): void => {
-  let head: object | undefined
-  stream.onHead = (bytes) => head = Hop.parse(bytes)
-  stream.onError = stream.onCancel = () => done(undefined)
-  collect(stream, 2 * SqlLink.maxResultBytes, (value) => done(head && Object.assign(Object(head), { value })))
-  stream.write(body)
-  stream.end()
-}
+import type { PeerPool } from "../forward/PeerPool.ts"
 
 export type Handle = (request: SqlLink.Request, attempt: SqlLink.Attempt) => Promise<SqlLink.Reply>
 
-/** Returns false if the head is not that of an attempt. */
-export const serve = (stream: MuxStream, head: Uint8Array, handle: Handle): boolean => {
-  const fields = Hop.parse(head) ?? {}
-  const { sql: namespace } = fields
-  const attempt = decodeAttempt(fields)
-  if (typeof namespace !== "string" || !KvNames.isDatabase(namespace) || attempt === undefined) return false
+interface Batch {
+  readonly owner: Link.NodeRef
+  readonly frames: Array<Wire.Frame>
+  /** By the IDs of the frames. */
+  readonly waiting: Map<number, (reply: SqlLink.Reply) => void>
+}
 
-  collect(
-    stream,
-    SqlLink.maxRequestBytes,
-    (body) =>
-      void handle({ namespace, kind: attempt.kind, body }, attempt).then((reply) => {
-        stream.head(Buffer.from(JSON.stringify({ ...reply, value: undefined })))
-        if (reply._tag === "Done") stream.write(reply.value)
-        stream.end()
-      })
-  )
-  return true
+const readFrom = (
+  stream: MuxStream,
+  onFrame: Parameters<typeof Frames.makeReader>[0],
+  onMalformed: () => void
+): void => {
+  const read = Frames.makeReader(onFrame, onMalformed)
+  stream.onData = (chunk) => {
+    stream.consumed(chunk.length)
+    read(chunk)
+  }
+}
+
+const fail = ({ waiting }: Batch, failure: SqlLink.Failure): void => {
+  for (const resolve of waiting.values()) resolve(failure)
+  waiting.clear()
+}
+
+export class Sender {
+  readonly #peers: Pick<PeerPool, "open">
+  readonly #unsent = new Map<string, Batch>()
+  /** Cancels each batch that a peer has. */
+  readonly #sent = new Map<Batch, () => void>()
+
+  constructor(peers: Pick<PeerPool, "open">) {
+    this.#peers = peers
+  }
+
+  send(owner: Link.NodeRef, { body, namespace }: SqlLink.Request, attempt: SqlLink.Attempt): Promise<SqlLink.Reply> {
+    if (this.#unsent.size === 0) setImmediate(this.#flush)
+    const { frames, waiting } = this.#unsent.getOrInsertComputed(owner.id, () => ({
+      owner,
+      frames: [],
+      waiting: new Map()
+    }))
+    const id = frames.length
+    frames.push({ id, head: JSON.stringify({ namespace, ...attempt }), value: body })
+    return new Promise((resolve) => waiting.set(id, resolve))
+  }
+
+  /** Lets the attempts that a peer has go elsewhere. */
+  abandon(node: string): void {
+    for (const [{ owner }, cancel] of this.#sent) if (owner.id === node) cancel()
+  }
+
+  readonly #flush = (): void => {
+    for (const batch of this.#unsent.values()) {
+      this.#peers.open(batch.owner, Hop.sql, (stream) => this.#use(batch, stream))
+    }
+    this.#unsent.clear()
+  }
+
+  #use(batch: Batch, stream: MuxStream | undefined): void {
+    const { frames, owner, waiting } = batch
+    if (stream === undefined) return fail(batch, SqlLink.failure("overloaded", `the node ${owner.id} is unreachable`))
+
+    const end = (): void => {
+      this.#sent.delete(batch)
+      if (waiting.size > 0) fail(batch, SqlLink.failure("unavailable", `the connection to the node ${owner.id} failed`))
+    }
+    const cancel = (): void => {
+      stream.cancel()
+      end()
+    }
+    const receive = (id: number, fields: Fields, value: Buffer): void => {
+      waiting.get(id)?.(Frames.toReply(fields, value))
+      waiting.delete(id)
+    }
+    this.#sent.set(batch, cancel)
+    stream.onEnd = stream.onError = stream.onCancel = end
+    readFrom(stream, receive, cancel)
+    for (const chunk of Wire.encode(frames.splice(0))) stream.write(chunk)
+    stream.end()
+  }
+}
+
+const decode = ({ after, id, isRetry, kind, namespace }: Fields, body: Buffer): Parameters<Handle> | undefined => {
+  const known = SqlLink.kinds.find((each) => each === kind)
+  if (typeof namespace !== "string" || !KvNames.isDatabase(namespace) || known === undefined) return undefined
+  if (typeof id !== "string" || id.length > 40 || typeof after !== "number") return undefined
+  return [{ namespace, kind: known, body }, { id, kind: known, after, isRetry: isRetry === true }]
+}
+
+/** Serves a stream whose head is `Hop.sql`. */
+export const serve = (stream: MuxStream, handle: Handle): void => {
+  /** The attempts without a reply, and the input until it ends. */
+  let open = 1
+  const finish = (count: number): void => {
+    open -= count
+    if (open === 0) stream.end()
+  }
+  const write = (frames: ReadonlyArray<Wire.Frame>): void => {
+    if (stream.headSent !== true) stream.head(Hop.sql)
+    for (const chunk of Wire.encode(frames)) stream.write(chunk)
+    finish(frames.length)
+  }
+  const send = Frames.makeWriter(write, process.nextTick)
+  const reject = (): void => stream.error(Hop.failedCode("bad-request"), "")
+
+  stream.onEnd = () => finish(1)
+  readFrom(stream, (id, fields, body) => {
+    const attempt = decode(fields, body)
+    if (attempt === undefined) return reject()
+    open++
+    void handle(...attempt).then((reply) => Frames.sendReply(send, id, reply))
+  }, reject)
 }

@@ -1,7 +1,6 @@
 /** Sends the requests of this node's instances and operators to each database's owner, and serves those that this node
  * owns. It loads with the first request. */
 import { randomBytes } from "node:crypto"
-import type * as Link from "../../../contract/protocol/Link.ts"
 import * as SqlLink from "../../../contract/protocol/SqlLink.ts"
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import * as Bounded from "../../../os/Bounded.ts"
@@ -34,8 +33,7 @@ export class SqlRouter {
   readonly #owners: Owners.Owners
   readonly #processes: Processes.Processes
   readonly #caller: Caller
-  /** Ends each attempt that a peer has. */
-  readonly #forwarded = new Map<() => void, string>()
+  readonly #sender: SqlHop.Sender
   readonly #troubles = new Map<string, SqlLink.Trouble & { readonly at: number }>()
 
   constructor(options: Options) {
@@ -48,6 +46,7 @@ export class SqlRouter {
       }
     }
     this.#options = options
+    this.#sender = new SqlHop.Sender(options.peers)
     this.#owners = new Owners.Owners({ ...options, now: clock.now })
     this.#processes = new Processes.Processes({
       ...options,
@@ -91,9 +90,8 @@ export class SqlRouter {
     this.#owners.reset()
   }
 
-  /** Lets the attempts that a peer has go elsewhere. */
   onSilent(node: string): void {
-    for (const [abandon, holder] of this.#forwarded) if (holder === node) abandon()
+    this.#sender.abandon(node)
   }
 
   close(): Promise<void> {
@@ -109,27 +107,9 @@ export class SqlRouter {
 
   readonly #send = async (request: SqlLink.Request, attempt: SqlLink.Attempt): Promise<SqlLink.Reply> => {
     const owner = this.#owners.pick(request.namespace)
-    const reply = await (owner === undefined ? this.serve(request, attempt) : this.#forward(owner, request, attempt))
+    const reply =
+      await (owner === undefined ? this.serve(request, attempt) : this.#sender.send(owner, request, attempt))
     if (reply._tag === "Failure" && reply.isOwnersFault === true) this.#owners.avoid(request.namespace, owner)
     return reply
-  }
-
-  #forward(owner: Link.NodeRef, request: SqlLink.Request, attempt: SqlLink.Attempt): Promise<SqlLink.Reply> {
-    return new Promise((resolve) =>
-      this.#options.peers.open(owner, SqlHop.encodeHead(request, attempt), (stream) => {
-        if (stream === undefined) return resolve(SqlLink.failure("overloaded", `the node ${owner.id} is unreachable`))
-
-        const done = (reply: SqlLink.Reply | undefined): void => {
-          this.#forwarded.delete(abandon)
-          resolve(reply ?? SqlLink.failure("unavailable", `the connection to the node ${owner.id} failed`))
-        }
-        const abandon = (): void => {
-          stream.cancel()
-          done(undefined)
-        }
-        this.#forwarded.set(abandon, owner.id)
-        SqlHop.send(stream, request.body, done)
-      })
-    )
   }
 }
