@@ -69,6 +69,7 @@ interface Flags {
 interface Request extends Flags {
   /** The fields of the previous `function.json` that stay. */
   readonly kept: Previous.Fields
+  readonly wasWorkerd: boolean
   /** What a deploy would send without settings. */
   readonly plain: Bundled | undefined
 }
@@ -178,6 +179,7 @@ const translate = Effect.fnUntraced(function*(
         site: flags.site,
         isRequested: flags.from !== undefined,
         keepsServer: flags.keepServer === true,
+        wasWorkerd: flags.wasWorkerd,
         plain
       })
   )
@@ -305,9 +307,8 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   )
   if (taken !== undefined) return yield* exists(directory, taken)
   const replaces = names.includes("function.json")
-  const kept = replaces
-    ? Previous.keptOf(yield* attempt(directory, () => Promise.resolve(Previous.read(directory))))
-    : {}
+  const previous = replaces ? yield* attempt(directory, () => Promise.resolve(Previous.read(directory))) : {}
+  const kept = Previous.keptOf(previous)
 
   const plain = template === undefined
     ? yield* Progress.unless(flags.json, "reading the project", DryRun.withoutSettings(directory))
@@ -319,7 +320,7 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   }
 
   const { contents, details, environment, name, path = "", summary, warning } = template === undefined
-    ? yield* detect(directory, names, { ...flags, from, kept, plain })
+    ? yield* detect(directory, names, { ...flags, from, kept, plain, wasWorkerd: "workerd" in previous })
     : fromTemplate(directory, template, kept)
   if (warning !== undefined) yield* DeployReport.warn(warning)
   for (const [file, text] of Object.entries(contents)) {

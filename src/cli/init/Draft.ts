@@ -88,6 +88,8 @@ export class Draft {
     redirectStatus?: number
     headersForFiles?: boolean
     kv?: ReadonlyArray<string> | Readonly<Record<string, string | true>>
+    sql?: ReadonlyArray<string> | Readonly<Record<string, string | true>>
+    migrations?: Readonly<Record<string, string | { readonly directory: string; readonly table: string }>> | undefined
     workflows?: Declared.Declared["workflows"]
     queues?: Declared.Declared["queues"]
     jsonEnv?: ReadonlyArray<string>

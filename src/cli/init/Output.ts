@@ -23,10 +23,12 @@ const fieldsOf = (draft: Draft): Fields => {
     : draft.isServer
     ? { static: directory }
     : { main: directory, spa }
-  const { define, jsonEnv, kv, queues, workerd, workflows } = draft.fields
+  const { define, jsonEnv, kv, migrations, queues, sql, workerd, workflows } = draft.fields
   const routed = {
     type,
     kv,
+    sql,
+    migrations,
     workflows,
     queues,
     jsonEnv,
@@ -72,17 +74,23 @@ const cleared: Fields = {
   redirectStatus: 301,
   routes: [],
   kv: [],
+  sql: [],
+  migrations: {},
   workflows: {},
   queues: {},
   jsonEnv: [],
   define: {}
 }
 
+/** These fields have a meaning even if they are empty. */
+const isSet = (key: string, value: unknown): boolean =>
+  key === "workerd" || key === "migrations" ? value !== undefined : Config.isSet(value)
+
 /** An environment inherits everything but its variables, so it holds only what differs. */
 const environmentOf = (stage: string, own: Fields, base: Fields, name: string): Fields => {
   const { env, secrets, ...rest } = { ...cleared, ...own }
   const differences = Object.entries(rest).flatMap(([key, value]) => {
-    const isSame = Config.isSet(value) ? JSON.stringify(value) === JSON.stringify(base[key]) : !Config.isSet(base[key])
+    const isSame = isSet(key, value) ? JSON.stringify(value) === JSON.stringify(base[key]) : !isSet(key, base[key])
     const isImplied = !(key in own) && !(key in base)
     const written = value ?? cleared[key]
     return isSame || isImplied || written === undefined || written === "" ? [] : [[key, written] as const]
@@ -128,7 +136,7 @@ export const format = ({ draft, environments, notes }: Translated, name: string,
     )
   }
   const fields = Object.entries(settings).filter(([key, value]) =>
-    key === "workerd" || key in kept ? value !== undefined : Config.isSet(value)
+    key in kept ? value !== undefined : isSet(key, value)
   )
     .map(([key, value]) => `"${key}": ${formatValue(value)}`)
   const comments = Notes.sectionsOf(notes.filter(({ level }) => level !== "broken"), "- ")

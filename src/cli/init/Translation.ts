@@ -140,6 +140,8 @@ interface Choices {
   readonly omits?: Draft["omits"]
   /** Whether to list the public files of a site that holds server code. Default: true. */
   readonly listsSite?: boolean
+  /** Whether the settings that are replaced ran the project on workerd. */
+  readonly wasWorkerd?: boolean
 }
 
 interface Options extends Choices {
@@ -206,6 +208,8 @@ const choose = (directory: string, found: Found, options: Options) => {
   const notes = [...draft.notes]
   if (workerd !== undefined) {
     notes.unshift({ level: "todo", source: "function.json", message: Workerd.explain(workerd) })
+  } else if (options.wasWorkerd === true) {
+    notes.unshift({ level: "todo", source: "function.json", message: Workerd.leaving })
   }
   for (const [name, own] of environments) complete(own, platform, { reach, suffix: Output.suffixOf(name), listsSite })
   const staged = [...environments].flatMap(([name, own]) => own.notes.map((note) => ({ name, note })))

@@ -6,6 +6,7 @@ import * as Cron from "./Cron.ts"
 import type { Draft } from "./Draft.ts"
 import { because, type Setting } from "./Setting.ts"
 import * as Wrangler from "./Wrangler.ts"
+import * as WranglerDatabases from "./WranglerDatabases.ts"
 import * as WranglerFlows from "./WranglerFlows.ts"
 import * as WranglerScripts from "./WranglerScripts.ts"
 
@@ -30,17 +31,16 @@ export const explain = (needs: ReadonlyArray<string>): string =>
   "which lives on one node with its data, without failover, and needs about 100 MB of memory and 650 MB of disk. The " +
   "first deploy downloads Wrangler. For a handler on every node, run `shoal init --force --runtime handler` instead"
 
+/** Warns a project that leaves workerd. */
+export const leaving =
+  "the Worker ran on workerd, and now runs as a handler, which cannot read the data in its volume. " +
+  "If it has D1 data, the next deploy stops and prints the steps to move it. To stay on workerd, run " +
+  "`shoal init --force --runtime workerd`"
+
 const addDatabase = (draft: Draft, database: Setting): void => {
   const pattern = database.at("migrations_pattern").text() ??
     `${database.at("migrations_dir").text() ?? "migrations"}/*.sql`
-  if (draft.glob(pattern).length > 0) return
-  const [schema = "FILE"] = [...draft.glob("{,*/,*/*/}{schema,init}*.sql"), ...draft.glob("{,*/}*.sql")]
-  const command = `shoal d1 query NAME --file ${schema}`
-  draft.note(
-    "todo",
-    database,
-    `has no migrations. Unless the Worker creates its tables, run \`${command}\` after the first deploy`
-  )
+  if (draft.glob(pattern).length === 0) draft.note("todo", database, WranglerDatabases.adviseSchema(draft))
 }
 
 const addBindings = (draft: Draft, { own }: Wrangler.Worker, needs: ReadonlyArray<string>): void => {

@@ -14,6 +14,7 @@ import * as Config from "./Config.ts"
 import * as Cron from "./Cron.ts"
 import { type Draft, ruleFor } from "./Draft.ts"
 import { because, type Setting } from "./Setting.ts"
+import * as WranglerDatabases from "./WranglerDatabases.ts"
 import * as WranglerFlows from "./WranglerFlows.ts"
 import * as WranglerScripts from "./WranglerScripts.ts"
 import * as WranglerSecrets from "./WranglerSecrets.ts"
@@ -76,7 +77,6 @@ export const kindOf = (key: string, setting: Setting): string => {
 
 /** The bindings that workerd provides, and a handler lacks. */
 export const storage: Readonly<Record<string, string>> = {
-  d1_databases: "D1",
   r2_buckets: "R2",
   durable_objects: "Durable Objects"
 }
@@ -114,7 +114,7 @@ const addBindings = (draft: Draft, { get, own }: Worker): void => {
     }
     if (key === "workflows") WranglerFlows.addWorkflows(draft, setting, get("name").text())
     if (key === "queues") WranglerFlows.addQueues(draft, setting)
-    if (names.length === 0 || WranglerFlows.isFlow(key)) continue
+    if (names.length === 0 || WranglerFlows.isFlow(key) || key === "d1_databases") continue
     const outcome = `${names.map((name) => `env.${name}`).join(", ")} will be undefined`
     const need = Object.hasOwn(storage, key) ? storage[key] : undefined
     if (need !== undefined) draft.workerdNeeds.add(need)
@@ -302,6 +302,7 @@ export const translate = (draft: Draft, file: string): void => {
   addConstants(draft, worker)
   addSecrets(draft, worker)
   addBindings(draft, worker)
+  WranglerDatabases.add(draft, own.at("d1_databases"), { isPages })
   if (isPages) CloudflarePages.addScriptBindings(draft)
   addAccess(draft, worker)
   draft.build(get("build").at("command"))

@@ -17,7 +17,7 @@ export interface Migrations {
 }
 
 /** Wrangler's directory, and then Drizzle's. */
-const defaults = ["migrations", "drizzle"]
+export const defaults: ReadonlyArray<string> = ["migrations", "drizzle"]
 /** Prisma and Drizzle 1 give each migration a directory. */
 const patterns = ["*.[sS][qQ][lL]", "*/migration.sql"]
 const downFile = /(?:^|[._-])(?:down|undo)\.sql$/i
@@ -25,9 +25,12 @@ const downSection = /^--\s*(?:migrate:down|\+goose\s+down|\+migrate\s+down|down)
 /** They travel as one request. */
 const maxBytes = 6 * 1024 * 1024
 
+/** Whether a file undoes a migration. */
+export const isDown = (name: string): boolean => downFile.test(name)
+
 /** Hidden files, such as those that macOS adds to an archive, do not match. */
-const list = (directory: string): ReadonlyArray<string> =>
-  Fs.globSync(patterns, { cwd: directory }).filter((name) => !downFile.test(name)).sort(Stores.compareMigrations)
+export const list = (directory: string): ReadonlyArray<string> =>
+  Fs.globSync(patterns, { cwd: directory }).filter((name) => !isDown(name)).sort(Stores.compareMigrations)
 
 const readOne = (directory: string, name: string): SqlLink.Migration => {
   const file = Path.join(directory, name)

@@ -98,7 +98,7 @@ export const validate = Effect.fnUntraced(function*(
     "data-left-behind",
     `${namespace} would start empty, and leave the D1 data in the volume of ${name} behind. To move it, run ` +
       `\`shoal stop ${name}\`, \`shoal sql export ${name} data.sql --database ${binding}\` and ` +
-      `\`shoal sql import ${namespace} data.sql\`, and deploy with --detach-volume ${WorkerdLink.dataPath}. ` +
-      "To go on without it, add --start-empty"
+      `\`shoal sql import ${namespace} data.sql\`, deploy with --detach-volume ${WorkerdLink.dataPath}, and run ` +
+      `\`shoal start ${name}\`. To go on without it, add --start-empty`
   )
 })

@@ -18,7 +18,11 @@ const force = (files: Projects.Files, runtime: "handler" | "workerd") => {
 }
 
 it.each<[string, Projects.Files]>([
-  ["D1", worker({ d1_databases: [{ binding: "DB" }] })],
+  ["R2", worker({ d1_databases: [{ binding: "DB" }], r2_buckets: [{ binding: "B" }] })],
+  ["migrations that only Wrangler's rules select", {
+    ...worker({ d1_databases: [{ binding: "DB", migrations_pattern: "migrations/*/up.sql" }] }),
+    "migrations/1/up.sql": ""
+  }],
   ["R2", worker({ env: { live: { r2_buckets: [{ binding: "B" }] } } })],
   ["MD5, DigestStream", worker({}, `crypto.subtle.digest("MD5"); new crypto.DigestStream()`)],
   ["readAtLeast, TRACE", worker({}, `reader.readAtLeast(1, bytes); fetch(url, { method: "TRACE" })`)],

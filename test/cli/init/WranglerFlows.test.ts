@@ -38,8 +38,8 @@ it("translates workflows and queues, and keeps the attempts of their jobs beside
 })
 
 it("names the feature that keeps a Worker's workflows from running", async () => {
-  const { settings } = await init({ workflows, d1_databases: [{ binding: "DB", database_name: "shop" }] })
+  const { settings } = await init({ workflows, r2_buckets: [{ binding: "FILES" }] })
   expect(JSON.stringify(settings)).toContain(
-    "workflows run only in a handler, and this Worker runs on workerd, because it uses D1"
+    "workflows run only in a handler, and this Worker runs on workerd, because it uses R2"
   )
 })

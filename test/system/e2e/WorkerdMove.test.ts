@@ -1,0 +1,36 @@
+/** Moves a Worker with D1 from workerd to a handler, by running the commands that the deploy prints. */
+import { expect, it } from "@effect/vitest"
+import * as Path from "node:path"
+import * as Site from "./Site.ts"
+
+it("moves the data out of the volume", async ({ onTestFinished }) => {
+  const site = await Site.start(1)
+  onTestFinished(() => site.cluster.stop())
+  const project = site.write("notes", {
+    "function.json": `{ "workerd": {} }`,
+    "wrangler.toml": `name = "notes"\nmain = "a.js"\ncompatibility_date = "2025-06-01"
+      d1_databases = [{ binding = "DB", database_name = "stored" }]`,
+    "a.js":
+      `export default { fetch: async (_, { DB }) => Response.json(await DB.prepare("SELECT * FROM notes").raw()) }`,
+    "migrations/1_notes.sql": "DROP TABLE IF EXISTS notes; CREATE TABLE notes (body)"
+  })
+  await site.run("deploy", project)
+  await site.run("sql", "query", "notes", "INSERT INTO notes VALUES ('kept')")
+
+  expect(await site.run("init", project, "--force")).toMatch(/the\s+data\s+in\s+its\s+volume/)
+  site.write("notes", { "migrations/2_tags.sql": "ALTER TABLE notes ADD tag DEFAULT 'new'" })
+  const { code, stderr } = await site.attempt(["deploy", project])
+  expect([code, stderr]).toEqual([1, expect.stringContaining("would start empty")])
+
+  const remedy = stderr.slice(stderr.indexOf("To move it"), stderr.indexOf("To go on")).replace(/\s+/g, " ")
+  const file = Path.join(site.cluster.folder, "data.sql")
+  for (const [, command, flags] of remedy.matchAll(/`shoal ([^`]+)`|deploy with (--\S+ \w+)/g)) {
+    const words = command?.replace("data.sql", file).split(" ") ?? ["deploy", project, ...flags?.split(" ") ?? []]
+    await site.run(...words)
+  }
+  expect((await site.cluster.node("n1").call("/function/notes")).body).toBe(`[["kept","new"]]`)
+
+  await site.run("deploy", project)
+  await site.run("sql", "query", "notes", "INSERT INTO notes VALUES ('later', NULL)")
+  expect(await site.cluster.node("n1").json("/function/notes")).toEqual([["kept", "new"], ["later", null]])
+})
