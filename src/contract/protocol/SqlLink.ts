@@ -88,8 +88,10 @@ export interface Rows {
   readonly count: number
   readonly changes: number
   readonly lastRowId: number
-  /** Whether the statements could have written. */
-  readonly isWrite: boolean
+  /** Whether the statements changed a row or the schema. */
+  readonly hasChanged: boolean
+  /** The size of the database. */
+  readonly bytes: number
 }
 
 /** After an `error`, the database is unchanged. `code` is SQLite's extended result code. */

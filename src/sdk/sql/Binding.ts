@@ -24,9 +24,8 @@ const toParameter = (value: unknown): SqlLink.Value => {
     return toBlob(new Uint8Array(value as ArrayBuffer))
   }
   // The value may be private, so only a missing one is quoted.
-  throw new TypeError(
-    `D1_TYPE_ERROR: Type '${typeof value}' not supported${value === undefined ? " for value 'undefined'" : ""}`
-  )
+  const message = `Type '${typeof value}' not supported${value === undefined ? " for value 'undefined'" : ""}`
+  throw new TypeError(`D1_TYPE_ERROR: ${message}`, { cause: new Error(message) })
 }
 
 const fromValue = (value: SqlLink.Value): unknown =>
@@ -39,9 +38,10 @@ const toResult = <Row>(ran: SqlLink.Rows, duration: number): Result<Row> => ({
   success: true,
   meta: {
     changes: ran.changes,
-    changed_db: ran.isWrite,
+    changed_db: ran.hasChanged,
     last_row_id: ran.lastRowId,
     duration,
+    size_after: ran.bytes,
     rows_read: ran.rows.length,
     rows_written: ran.changes
   },
@@ -86,8 +86,8 @@ export const make = (send: Send): Database => {
         const { results: [ran] } = await run([statement])
         const [row = null] = toObjects<Record<string, unknown>>({ ...ran, rows: ran.rows.slice(0, 1) })
         if (row === null || column === undefined) return row
-        if (!Object.hasOwn(row, column)) throw new Error(`D1_COLUMN_NOTFOUND: Column not found (${column})`)
-        return row[column]
+        if (Object.hasOwn(row, column)) return row[column]
+        throw new Error(`D1_COLUMN_NOTFOUND: Column not found (${column})`, { cause: new Error("Column not found") })
       },
       raw: async (options?: { readonly columnNames?: boolean }): Promise<unknown> => {
         const { results: [{ columns, rows }] } = await run([statement])
@@ -103,6 +103,8 @@ export const make = (send: Send): Database => {
     if (!sources.every((each) => each !== undefined)) {
       throw new SqlError("invalid", "batch() takes the statements that prepare() returns, without running them")
     }
+    if (sources.length === 0) throw new SqlError("invalid", "No SQL statements detected.")
+
     const { duration, results } = await run(sources)
     return results.map((ran) => toResult(ran, duration))
   }
@@ -113,6 +115,7 @@ export const make = (send: Send): Database => {
       const { duration, results: [{ count }] } = await run([[String(sql)]])
       return { count, duration }
     },
-    withSession: () => ({ prepare, batch, getBookmark: () => null })
+    withSession: () => ({ prepare, batch, getBookmark: () => null }),
+    dump: () => Promise.reject(new SqlError("invalid", "dump() is not supported: use `shoal sql export`"))
   }
 }

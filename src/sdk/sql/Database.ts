@@ -4,6 +4,7 @@
 export interface Meta {
   /** The number of rows that it changed, including those of triggers and foreign keys. */
   readonly changes: number
+  /** Whether it changed a row or the schema. */
   readonly changed_db: boolean
   /** The rowid of the database's latest insert. Prefer `RETURNING`. */
   readonly last_row_id: number
@@ -12,6 +13,10 @@ export interface Meta {
   /** The number of rows that it returned. */
   readonly rows_read: number
   readonly rows_written: number
+  /** The size of the database, in bytes. */
+  readonly size_after: number
+  /** D1 has further fields. */
+  readonly [field: string]: unknown
 }
 
 /** The rows of a statement. A failure rejects instead, so `success` is always true. */
@@ -23,7 +28,7 @@ export interface Result<Row = Record<string, unknown>> {
 
 /** A statement with its parameters. Each method but `bind` runs it as a transaction of its own. */
 export interface Statement {
-  /** Returns a statement with these values for `?`, or for `?1`, `?2` and so on. A boolean becomes 0 or 1. Bytes
+  /** Returns a statement with these values for its parameters, in order, one for each. A boolean becomes 0 or 1. Bytes
    * become a blob, which is read as an array of numbers. */
   bind(...values: ReadonlyArray<unknown>): Statement
   /** Returns the first row, or null. */
@@ -44,6 +49,8 @@ export interface Session {
   prepare(sql: string): Statement
   /** Runs statements as one transaction. If one fails, none takes effect. */
   batch<Row = Record<string, unknown>>(statements: ReadonlyArray<Statement>): Promise<Array<Result<Row>>>
+  /** The same. better-auth's type for D1 needs this form. */
+  batch<Row = Record<string, unknown>>(statements: Array<Statement>): Promise<Array<Result<Row>>>
 }
 
 /** A SQLite database that `"sql"` declares in `function.json`. Its methods reject with `SqlError`. */
@@ -52,4 +59,6 @@ export interface Database extends Session {
   exec(sql: string): Promise<{ readonly count: number; readonly duration: number }>
   /** Exists for code that was written for D1's replicas. Every read is current anyway. */
   withSession(constraint?: string): Session & { getBookmark(): string | null }
+  /** Always rejects. It exists because libraries require it in their types. Use `shoal sql export`. */
+  dump(): Promise<never>
 }

@@ -18,6 +18,7 @@ export const open = (binding: string, otherwise: (binding: string) => Database =
     prepare: (sql) => find().prepare(sql),
     batch: async (statements) => find().batch(statements),
     exec: async (sql) => find().exec(sql),
+    dump: async () => find().dump(),
     withSession: (constraint) => find().withSession(constraint)
   }
 }

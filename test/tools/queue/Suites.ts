@@ -88,6 +88,7 @@ const exceptions: Readonly<Record<string, Partial<Task>>> = {
   "test/system/e2e/Workerd.test.ts": online,
   "test/system/e2e/WorkerdMove.test.ts": online,
   "test/system/e2e/WorkersApi.test.ts": online,
+  "test/system/e2e/WorkersD1.test.ts": online,
   "test/system/e2e/WorkersKv.test.ts": online,
   "test/system/e2e/WorkersWorkflows.test.ts": online
 }

@@ -7,6 +7,7 @@ import * as Bounded from "../../../os/Bounded.ts"
 import * as SqliteError from "../../../os/SqliteError.ts"
 import * as SystemError from "../../../os/SystemError.ts"
 import { pageBytes } from "../../../sdk/sql/Format.ts"
+import * as Parameters from "../../../sdk/sql/Parameters.ts"
 import * as Script from "../../../sdk/sql/Script.ts"
 import type { PageFile } from "./PageFile.ts"
 
@@ -15,7 +16,10 @@ const maxCachedLength = 20_000
 const maxValueBytes = 4 * 1024 * 1024
 
 /** These would outlast their transaction, so they are turned off after it. */
-const switches = ["case_sensitive_like", "ignore_check_constraints", "legacy_alter_table", "recursive_triggers"]
+const switches =
+  "case_sensitive_like ignore_check_constraints legacy_alter_table recursive_triggers reverse_unordered_selects".split(
+    " "
+  )
 const pragmas = new Set([
   ...switches,
   ..."application_id data_version defer_foreign_keys foreign_key_check foreign_key_list foreign_keys".split(" "),
@@ -25,6 +29,8 @@ const pragmas = new Set([
 const readablePragmas = new Set(["journal_mode", "page_count", "page_size"])
 
 const noTransactions = "a transaction cannot span requests: pass its statements to batch()"
+const earlyParameters =
+  "When executing multiple SQL statements in a single call, only the last statement can have parameters."
 const noTemporary = "temporary tables, views and triggers are not supported"
 const refusals: ReadonlyMap<number, string> = new Map([
   [constants.SQLITE_TRANSACTION, noTransactions],
@@ -60,8 +66,9 @@ const toInput = (value: SqlLink.Value): SQLInputValue =>
 const toOutput = (value: SQLOutputValue): SqlLink.Value =>
   value instanceof Uint8Array ? { blob: value.toBase64() } : value as SqlLink.Value
 
+/** A text that starts with a word and has no inner semicolon is one statement. */
 const split = (sql: string): ReadonlyArray<string> =>
-  /;\s*\S/.test(sql)
+  /;\s*\S/.test(sql) || !/^\s*\w/.test(sql)
     ? Script.split(sql, () => {
       throw new Error(noTransactions)
     })
@@ -69,7 +76,10 @@ const split = (sql: string): ReadonlyArray<string> =>
 
 interface Prepared {
   readonly statement: StatementSync
+  readonly parameters: Parameters.Parameters
   readonly isWrite: boolean
+  /** Whether it is known to leave the schema alone. */
+  readonly keepsSchema: boolean
 }
 
 export interface Transaction<A> {
@@ -98,6 +108,7 @@ export class Connection {
   constructor(file: PageFile, { onOpen }: Options) {
     this.#file = file
     this.#database = new DatabaseSync(file.path, {
+      allowBareNamedParameters: false,
       defensive: true,
       enableDoubleQuotedStringLiterals: true,
       returnArrays: true,
@@ -140,7 +151,10 @@ export class Connection {
     this.#actions.clear()
     const statement = this.#database.prepare(sql)
     const isWrite = !this.#actions.has(constants.SQLITE_SELECT) || !this.#actions.isSubsetOf(reads)
-    const prepared = { statement, isWrite }
+    // The arguments of a virtual table are free text.
+    const parameters = this.#actions.has(constants.SQLITE_CREATE_VTABLE) ? [] : Parameters.find(sql)
+    const keepsSchema = /^\s*(?:select|with|insert|replace|update|delete)\b/i.test(sql)
+    const prepared = { statement, parameters, isWrite, keepsSchema }
     // A pragma takes effect when it is prepared.
     const isCached = sql.length <= maxCachedLength && !this.#actions.has(constants.SQLITE_PRAGMA)
     if (isCached) Bounded.set(this.#prepared, sql, prepared, maxCached)
@@ -161,23 +175,35 @@ export class Connection {
   }
 
   /** Runs a text inside `transact`. */
-  execute([sql, ...parameters]: SqlLink.Statement): SqlLink.Rows {
+  execute([sql, ...values]: SqlLink.Statement): SqlLink.Rows {
     const texts = this.#prepared.has(sql) ? [sql] : split(sql)
     const before = this.#counters.changes
     let isWrite = false
+    let schemaBefore: unknown
     let last: Pick<SqlLink.Rows, "columns" | "rows"> | undefined
     for (const [at, text] of texts.entries()) {
-      const { statement, isWrite: writes } = this.#prepared.get(text) ?? this.#prepare(text)
+      const { isWrite: writes, keepsSchema, parameters, statement } = this.#prepared.get(text) ?? this.#prepare(text)
+      const isLast = at === texts.length - 1
+      if (!isLast && parameters.length > 0) throw new Error(earlyParameters)
+      if (!keepsSchema) schemaBefore ??= this.#readSchemaVersion()
+
+      const { named, others } = Parameters.bind(parameters, isLast ? values.map(toInput) : [])
       const rows: ReadonlyArray<ReadonlyArray<SQLOutputValue>> = Object(
-        statement.all(...at === texts.length - 1 ? parameters.map(toInput) : [])
+        named === undefined ? statement.all(...others) : statement.all(named, ...others)
       )
       isWrite ||= writes
       last = { columns: statement.columns().map(({ name }) => name), rows: rows.map((row) => row.map(toOutput)) }
     }
-    if (last === undefined) throw new Error("the SQL has no statements")
+    if (last === undefined) throw new Error("No SQL statements detected.")
     if (isWrite) this.#count()
     const { changes, lastRowId } = this.#counters
-    return { ...last, count: texts.length, changes: changes - before, lastRowId, isWrite }
+    const hasChanged = changes > before || (schemaBefore !== undefined && schemaBefore !== this.#readSchemaVersion())
+    const pages = isWrite ? Number(this.own("PRAGMA page_count")[0]) : this.#file.pages
+    return { ...last, count: texts.length, changes: changes - before, lastRowId, hasChanged, bytes: pages * pageBytes }
+  }
+
+  #readSchemaVersion(): unknown {
+    return this.own("PRAGMA schema_version")[0]
   }
 
   #count(): void {
