@@ -131,6 +131,8 @@ export interface Bundled {
   readonly overridesEntry?: boolean
   /** Why the project's start script cannot run, if the entry file was packed in its place. */
   readonly scriptProblem?: string
+  /** Whether the handler exports a release step. */
+  readonly hasRelease?: boolean
   /** The function options that refer to the packed files. */
   readonly options?: Pick<FunctionOptions, "hashedAssets" | "staticDirectory" | "workerd">
   /** The cluster settings that a Worker on workerd requires. */

@@ -22,6 +22,7 @@ import * as Needs from "./Needs.ts"
 import * as Packages from "./Packages.ts"
 import * as Packer from "./Packer.ts"
 import * as Platforms from "./Platforms.ts"
+import * as ReleaseExport from "./ReleaseExport.ts"
 import * as Routing from "./Routing.ts"
 import * as SourceMap from "./SourceMap.ts"
 import * as Start from "./Start.ts"
@@ -97,7 +98,13 @@ const packCode = async (entry: string, options: Options): Promise<Bundled> => {
 }
 
 const packFunction = async (entry: string, options: Options): Promise<Bundled> => {
-  const bundled = await packCode(entry, options)
+  const packed = await packCode(entry, options)
+  const { module, notices } = ReleaseExport.find([entry])
+  const bundled: Bundled = {
+    ...packed,
+    ...module !== undefined && { hasRelease: true },
+    ...notices.length > 0 && { notices: [...packed.notices ?? [], ...notices] }
+  }
   return bundled.style === "server"
     ? bundled
     : { ...bundled, plan: { ...bundled.plan, handler: HandlerGuess.describe(entry) } }
@@ -105,10 +112,11 @@ const packFunction = async (entry: string, options: Options): Promise<Bundled> =
 
 const packRouted = async (path: string, routing: Routing.Routing, options: Options): Promise<Bundled> => {
   const RouterEntry = await import("./RouterEntry.ts")
-  const { entry, generated, inputs, notices, plan } = await RouterEntry.make(path, routing, options)
+  const { entry, generated, hasRelease, inputs, notices, plan } = await RouterEntry.make(path, routing, options)
   const { command: _, ...bundled } = await packCode(entry, { ...options, generated })
   return {
     ...bundled,
+    ...hasRelease && { hasRelease },
     plan,
     ...bundled.runtime === "worker" && options.runtime === undefined && { reason: "its handlers are self-contained" },
     style: undefined,

@@ -11,6 +11,7 @@ import { type BundleError, displayPath, fileError } from "./Diagnostic.ts"
 import * as Entry from "./Entry.ts"
 import * as FileTree from "./FileTree.ts"
 import * as Packages from "./Packages.ts"
+import * as ReleaseExport from "./ReleaseExport.ts"
 import * as Routing from "./Routing.ts"
 import * as ShippedCode from "./ShippedCode.ts"
 import * as PublicDirectory from "./site/PublicDirectory.ts"
@@ -20,6 +21,7 @@ export interface Project {
   readonly entry: string
   readonly generated: Generated
   readonly plan: Plan
+  readonly hasRelease: boolean
   readonly notices: ReadonlyArray<string>
   /** The files and directories to watch, besides the code. */
   readonly inputs: ReadonlyArray<string>
@@ -155,10 +157,25 @@ const modulesOf = (routes: ReadonlyArray<Resolved>): ReadonlyArray<string> => [
   ...new Set(routes.flatMap(({ blocked, source }) => blocked === undefined && source || []))
 ]
 
+/** Exports a module's release step, with the `env` that its handler gets. */
+const releaseCode = (directory: string, { source = "", type }: Resolved, routing: Routing.Routing): string => {
+  const plain = Declared.isUsed(routing) ? "{ ...env, ...flows.bindings }" : "env"
+  const env = type === "cloudflare" ? "Router.workerEnv()" : plain
+  const run = `(module) => (module.release ?? module.default.release)(${env})`
+  return `export const release = (env) => ${importOf(directory, source)}.then(${run})`
+}
+
+interface Parts {
+  readonly routing: Routing.Routing
+  readonly pages: object | undefined
+  /** A route whose module exports the release step. */
+  readonly release: Resolved | undefined
+}
+
 const entryCode = (
   directory: string,
   routes: ReadonlyArray<Resolved>,
-  { pages, routing }: { readonly routing: Routing.Routing; readonly pages: object | undefined }
+  { pages, release, routing }: Parts
 ): string => {
   const { define, independent, jsonEnv, stage } = routing
   const options = JSON.stringify({
@@ -203,6 +220,7 @@ const entryCode = (
     !isWorker && routes.some(({ type }) => type !== "fetch" && type !== "node") && "Router.restore()",
     isWorker ? "Router.restoreExports()" : "Router.intercept()",
     `const pages = ${pages && `Pages.make({ ...${JSON.stringify(pages)}, directory: ${location} })`}`,
+    release !== undefined && releaseCode(directory, release, routing),
     hasFlows
       ? `export default await flows.wrap(${router}, [${modules.join(", ")}], ${
         uses("cloudflare") ? "Router.workerEnv" : ""
@@ -241,11 +259,15 @@ export const make = async (path: string, routing: Routing.Routing, options: Opti
   const code = await ShippedCode.of(new URL("../sdk/router/RouterMain.ts", import.meta.url))
   const modules = modulesOf(routes)
   const provided = await provide(directory, routing, routes)
+  // An export that a route calls is a handler.
+  const handlers = routes.flatMap(({ export: name, source }) => name === "release" && source || [])
+  const found = ReleaseExport.find(modules.filter((module) => !handlers.includes(module)))
+  const release = routes.find(({ source }) => source !== undefined && source === found.module)
   const generate = (pages?: object): Generated => ({
     modules,
     aliases: new Map(provided.flatMap(({ names, path }) => names.map((name) => [name, path] as const))),
     code: new Map([
-      [entry, entryCode(directory, routes, { pages, routing })],
+      [entry, entryCode(directory, routes, { pages, release, routing })],
       [Path.join(directory, routerName), code],
       ...pages === undefined ? [] : [[Path.join(directory, pagesName), pagesCode] as const],
       ...provided.map(({ code, path }) => [path, code] as const)
@@ -270,7 +292,8 @@ export const make = async (path: string, routing: Routing.Routing, options: Opti
   return {
     entry,
     generated: { ...generate(site.pages), ...site.files },
-    notices: [...site.notices, ...isBuiltIn ? [builtInNotice] : []],
+    hasRelease: release !== undefined,
+    notices: [...site.notices, ...found.notices, ...isBuiltIn ? [builtInNotice] : []],
     inputs: site.inputs,
     plan: {
       ...site.plan,

@@ -135,6 +135,7 @@ export const toFields = (options: Options = {}): FunctionJson.Decoded => {
     "keptEnv",
     "origins",
     "project",
+    "releaseExport",
     "runtime",
     "staticDirectory",
     "workerd"

@@ -65,13 +65,20 @@ export const resolve = Effect.fnUntraced(
     const release = typeof file.release === "string" ? { command: file.release } : { ...file.release }
     const command = flags.release ?? release.command ?? line
     if (flags.releaseTimeout !== undefined) {
-      if (command === undefined) return yield* new UsageError({ message: "--release-timeout requires --release" })
+      const message = `--release-timeout requires --release. For a release export, set "release": { "timeoutMs": … }`
+      if (command === undefined) return yield* new UsageError({ message })
       release.timeoutMs = yield* decodeMs("release-timeout", flags.releaseTimeout, Tasks.ReleaseTimeoutMs)
     }
     if (command === undefined) return options
     return { ...options, release: { ...release, command: yield* decodeFlag("release", Tasks.Command, command) } }
   }
 )
+
+/** Returns the option for a handler that exports a release step. A command takes its place, because it may call it. */
+export const withExport = (options: Options, { release }: FunctionJson.Decoded): Options => {
+  const { timeoutMs = Tasks.defaultReleaseTimeoutMs } = typeof release === "object" ? release : {}
+  return options.release === undefined ? { releaseExport: { timeoutMs } } : {}
+}
 
 /** Explains how to run the Procfile lines that the deploy ignores. */
 export const notices = ({ processes = {}, release }: Options, procfile: Procfile = new Map()): Array<string> => {

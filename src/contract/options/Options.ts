@@ -109,6 +109,8 @@ export const Options = Schema.Struct({
   /** How long an instance may take to exit after SIGTERM. */
   graceMs: Schema.optionalKey(IntRange.make([0, Lifecycle.maxGraceMs], "0 seconds to 5 minutes")),
   ...Tasks.fields,
+  /** Present if the handler exports a release step. It needs feature level 10. */
+  releaseExport: Schema.optionalKey(Schema.Struct({ timeoutMs: Tasks.ReleaseTimeoutMs })),
   /** The directories and data files that the function's volume keeps. Each deploy carries them over. */
   volumes: Schema.optionalKey(Volumes),
   jobs: Schema.optionalKey(Jobs),

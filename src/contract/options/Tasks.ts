@@ -12,6 +12,10 @@ export const defaultReleaseTimeoutMs = 600_000
 
 export const Release = Schema.Struct({ command: Command, timeoutMs: Schema.optionalKey(ReleaseTimeoutMs) })
 
+/** Whether a deploy runs a release command or a release export. */
+export const hasRelease = (options: { readonly release?: object; readonly releaseExport?: object } = {}): boolean =>
+  (options.release ?? options.releaseExport) !== undefined
+
 export const Count = IntRange.make([0, 64], "a count from 0 to 64")
 
 const isName = (name: string): boolean => /^[A-Za-z\d][\w-]{0,30}$/.test(name) && !["web", "release"].includes(name)

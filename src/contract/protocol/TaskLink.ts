@@ -3,7 +3,7 @@
 import type { Manifest } from "../Manifest.ts"
 
 export interface Invocation {
-  /** A shell command line. Default: the app's start command. */
+  /** A shell command line. Default: the app's start command, or with the label `release`, the export of that name. */
   readonly command: string | undefined
   /** The task is stopped after running this long. */
   readonly timeoutMs?: number | undefined

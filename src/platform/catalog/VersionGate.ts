@@ -8,8 +8,9 @@ import type { CatalogNode } from "./CatalogNode.ts"
 import { Invalid } from "./CatalogRpc.ts"
 import * as FeatureGate from "./FeatureGate.ts"
 
-const findFeature = ({ kv = {}, origins, transactions }: Options = {}): string | undefined => {
+const findFeature = ({ kv = {}, origins, releaseExport, transactions }: Options = {}): string | undefined => {
   if (Object.values(kv).some(KvNames.isDatabase)) return `"sql"`
+  if (releaseExport !== undefined) return "a release export"
   if (transactions === false) return `"transactions": false`
   return origins && "a version that 0.12.0 deployed"
 }

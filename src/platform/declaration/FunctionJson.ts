@@ -169,7 +169,7 @@ const Schedule = Schema.Union([Text, Schema.Struct({ cron: Cron, ...ScheduleSett
 const Release = Schema.Union([
   Tasks.Command,
   Schema.Struct({
-    command: Tasks.Command.annotateKey({ description: "The shell command to run." }),
+    command: field(Tasks.Command, "The shell command to run.", undefined, { text: "the handler's `release` export" }),
     timeoutMs: field(Tasks.ReleaseTimeoutMs, "The time limit.", "releaseTimeout", Tasks.defaultReleaseTimeoutMs)
   })
 ])

@@ -114,7 +114,9 @@ export interface Validated {
 /** The remaining steps of a deploy, in order. */
 export interface Steps {
   readonly manifest: Manifest.Manifest
-  /** Prepares the volume, applies migrations, and runs the release command, whose lock the scope holds. */
+  /** Applies the migrations of its SQL databases. */
+  readonly migrate: Effect.Effect<void, AdminError.Failure>
+  /** Prepares the volume, and runs the release command or export, whose lock the scope holds. */
   readonly release: (starter: StartupCheck.Starter | undefined) => Effect.Effect<void, AdminError.Failure, Scope.Scope>
   /** Checks that the version starts and keeps running. Its instance stays warm only if the scope succeeds. */
   readonly start: (
@@ -264,7 +266,6 @@ const stage = Effect.fnUntraced(function*(
 
   const release = Effect.fnUntraced(function*(starter: StartupCheck.Starter | undefined) {
     warnings.push(...yield* VolumeDeploy.prepare(placer, staged, { ...request, isLive: goesLive }))
-    yield* SqlDeploy.migrate(staged.manifest)
     if (starter !== undefined) yield* TaskDeploy.release(placer, staged.manifest)
   })
 
@@ -285,6 +286,7 @@ const stage = Effect.fnUntraced(function*(
 
   return {
     manifest: staged.manifest,
+    migrate: provide(SqlDeploy.migrate(staged.manifest)),
     release: (starter) => provide(release(starter)),
     start: (starter) => provide(start(starter)),
     publish: (started) => provide(publish(started))
@@ -299,8 +301,9 @@ const deploy = Effect.fn("Deployer.deploy")(function*(
   // A node that lags behind must not drop a variable that was just set.
   if (settings.over === undefined) yield* (yield* Catalog).refresh
   const checked = yield* validate(options, settings)
-  const { manifest, publish, release, start } = yield* stage(checked, bundle)
+  const { manifest, migrate, publish, release, start } = yield* stage(checked, bundle)
 
+  yield* migrate
   yield* release(starter)
   return yield* Effect.catchTag(
     Effect.scoped(Effect.flatMap(start(starter), publish)),

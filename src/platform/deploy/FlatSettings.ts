@@ -51,6 +51,7 @@ export const ofRequest = (
     ...SettingChanges.explicitOptions({ options }),
     environment: undefined,
     hashedAssets: undefined,
+    releaseExport: undefined,
     staticDirectory: undefined,
     volumes: undefined,
     health: options.health === WorkerdLink.healthPath ? undefined : options.health,

@@ -54,29 +54,34 @@ export const validate = Effect.fnUntraced(function*(
   if (conflict !== undefined) return yield* badRequest(`an app without a web process cannot use ${conflict}`)
 })
 
-/** Runs a version's release command, if it has one. The release lock is held until the scope closes. */
+/** Runs a version's release command or export, if it has one. The release lock is held until the scope closes. */
 export const release = Effect.fnUntraced(function*(placer: Service, manifest: Manifest.Manifest) {
   const { name, options } = manifest
-  if (options?.release === undefined) return
-  const { command, timeoutMs = Tasks.defaultReleaseTimeoutMs } = options.release
+  const declared = options?.release ?? options?.releaseExport
+  if (declared === undefined) return
+
+  const { timeoutMs = Tasks.defaultReleaseTimeoutMs } = declared
+  const command = options?.release?.command
+  const subject = command === undefined ? "the release export" : "the release command"
   const { self: node } = yield* (yield* ClusterManager).view
   yield* Effect.mapError(
     TaskPeers.lock({ claims: placer.tasks.claims, peers: placer.peers, self: node }, name),
     ({ node, reason }) =>
       reason === "silent"
-        ? unavailable(`${node} is not responding, and may be running the release command of ${name}`)
+        ? unavailable(`${node} is not responding, and may be running ${subject} of ${name}`)
         : AdminError.of(
           "deploy-in-progress",
           `another deploy of ${name} is in progress on ${node}; deploy again when it has finished`
         )
   )
-  yield* ProgressStream.step(
-    `running the release command of ${name} on ${yield* placer.runner.nodeOf(manifest)}: ${command}`
-  )
+  const step = `running ${subject} of ${name} on ${yield* placer.runner.nodeOf(manifest)}`
+  yield* ProgressStream.step(command === undefined ? step : `${step}: ${command}`)
   const { code, kind, message } = yield* execute(placer, manifest, { command, timeoutMs, label: "release" })
   if (code === 0) return
-  const hint = kind === "timeout" ? " Use --release-timeout to allow more time." : ""
-  return yield* AdminError.of("release-failed", `the release command ${message}, so ${name} was not deployed.${hint}`)
+
+  const setting = command === undefined ? `Set "release": { "timeoutMs": … } in function.json` : "Use --release-timeout"
+  const hint = kind === "timeout" ? ` ${setting} to allow more time.` : ""
+  return yield* AdminError.of("release-failed", `${subject} ${message}, so ${name} was not deployed.${hint}`)
 })
 
 /** Checks that each of a version's background processes keeps running for `processMs`. */

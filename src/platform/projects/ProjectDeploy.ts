@@ -42,6 +42,7 @@ const stage = Effect.fnUntraced(
     const steps = yield* Effect.mapError(validated.stage(bundle.value), ProjectPlan.blame(manifest.name))
     return {
       manifest: steps.manifest,
+      migrate: steps.migrate,
       release: steps.release(starter),
       start: steps.start(starter),
       publish: Effect.map(steps.publish(undefined), ({ warnings }) => warnings)

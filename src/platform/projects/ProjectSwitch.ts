@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import type * as Scope from "effect/Scope"
 import type * as Manifest from "../../contract/Manifest.ts"
+import * as Tasks from "../../contract/options/Tasks.ts"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import type * as StartupCheck from "../../contract/StartupCheck.ts"
 import { abridge } from "../../os/text/Phrase.ts"
@@ -18,6 +19,7 @@ export interface Move {
   readonly manifest: Manifest.Manifest
   /** The live version that the plan was based on. */
   readonly former: string | undefined
+  readonly migrate: Effect.Effect<void, Failure>
   readonly release: Effect.Effect<void, Failure, Scope.Scope>
   readonly start: Effect.Effect<unknown, Failure, Scope.Scope>
   /** Returns warnings. */
@@ -38,8 +40,11 @@ const makeCounter = (verb: string, total: number): Effect.Effect<void> => {
   )
 }
 
-const kindOf = ({ manifest: { options } }: Move): "volume" | "release" | "app" | "handler" =>
-  options?.volumes ? "volume" : options?.release ? "release" : options?.runtime ? "app" : "handler"
+const kindOf = ({ manifest: { options } }: Move): "volume" | "release" | "app" | "handler" => {
+  if (options?.volumes !== undefined) return "volume"
+  if (Tasks.hasRelease(options)) return "release"
+  return options?.runtime === undefined ? "handler" : "app"
+}
 
 /** The project's lock does not keep out another project, or a command for one function. */
 const ensureUntouched = Effect.fnUntraced(function*({ former, manifest: { name, version } }: Move) {
@@ -56,8 +61,8 @@ export const start = Effect.fnUntraced(function*(moves: ReadonlyArray<Move>) {
   const check = (move: Move) => Effect.andThen(Effect.scoped(move.start), count)
   const run = (move: Move) => Effect.andThen(move.release, check(move))
 
-  // A handler may start by reading a database that another one migrates.
-  yield* Effect.forEach(handler, (move) => move.release, { discard: true })
+  // A function may start by reading a database that another one migrates.
+  yield* Effect.forEach(moves, (move) => move.migrate, { discard: true })
   yield* Effect.forEach(handler, check, { concurrency, discard: true })
   yield* Effect.forEach(app, run, { concurrency: appConcurrency, discard: true })
   yield* Effect.forEach(release, run, { discard: true })

@@ -20,6 +20,13 @@ const start = (level: number) => {
   return { cluster, deploy }
 }
 
+it("refuses a release export while a node cannot run it", () => {
+  const { cluster } = start(FeatureLevel.oldest.level)
+  const options = { releaseExport: { timeoutMs: 1000 } }
+  const stage = cluster.catalog("a").stage({ name: "shop", bundle: Buffer.from("export default () => 1"), options })
+  expect(cluster.error(stage).message).toMatch(/a release export requires Shoal 0\.12\.0 .* upgrade b,/)
+})
+
 describe("a version that forbids transactions", () => {
   it("is stored on every node", () => {
     const { cluster, deploy } = start(FeatureLevel.v10.level)

@@ -46,6 +46,8 @@ const covered = new Set([
   guide("effect-workflows", "export default"),
   // `Orders.io.test.ts` runs the bundle of `examples/shipping`.
   guide("workflows", "export default"),
+  // `ReleaseExport.test.ts` deploys this one.
+  guide("processes", "export const release"),
   // This server embeds a member, and `install/main.ts` runs it.
   blockOf("docs/library/express.md", "// server.js")
 ])

@@ -10,6 +10,7 @@ import * as Bindings from "./Bindings.ts"
 import * as Disposal from "./Disposal.ts"
 import * as Handler from "./Handler.ts"
 import * as ListenInterceptor from "./ListenInterceptor.ts"
+import * as ReleaseHandler from "./ReleaseHandler.ts"
 import * as ScheduledHandler from "./ScheduledHandler.ts"
 
 export class NoHandler extends StackTraces.UsageError {}
@@ -80,6 +81,11 @@ export const detectScheduled = async (module: unknown): Promise<ScheduledHandler
 
 /** Rejects with `NoHandler`, or with any error that the app throws while initializing. */
 export const find = async (module: unknown, about: Control.StartHead): Promise<Handler.Handler> => {
+  const handler = await findServing(module, about)
+  return ReleaseHandler.find(module) === undefined ? handler : ReleaseHandler.route(module, handler, about)
+}
+
+const findServing = async (module: unknown, about: Control.StartHead): Promise<Handler.Handler> => {
   const handler = await detect(module, about) ?? await detectLate(module, about)
   const scheduled = await detectScheduled(module)
   if (scheduled !== undefined) return ScheduledHandler.route(scheduled, handler ?? awaitServer(about), about)
@@ -139,10 +145,11 @@ const detectNamed = async (exports: unknown, about: Control.StartHead): Promise<
     fieldOf(exports, method) ?? (method === "HEAD" ? routeOf("GET") : undefined)
   const allowed = methods.filter((method) => isFunction(routeOf(method)))
   if (allowed.length === 0) {
-    const functions = namesOf(exports).filter((name) => name !== "scheduled").map((name) => fieldOf(exports, name))
-      .filter(isFunction)
-    return functions.length === 1
-      ? detectLambdaBySignature(functions[0], about, HandlerSignature.takesEvent)
+    const names = namesOf(exports).filter((name) => name !== "scheduled" && isFunction(fieldOf(exports, name)))
+    // On its own, `release` may be the handler.
+    const [name, other] = names.length === 1 ? names : names.filter((each) => each !== "release")
+    return name !== undefined && other === undefined
+      ? detectLambdaBySignature(fieldOf(exports, name), about, HandlerSignature.takesEvent)
       : undefined
   }
   return Handler.fetchStyle((request, context) => {

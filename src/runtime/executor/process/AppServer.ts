@@ -18,6 +18,7 @@ import * as HandlerDetection from "../guest/HandlerDetection.ts"
 import { InstanceServer } from "../guest/InstanceServer.ts"
 import * as ListenInterceptor from "../guest/ListenInterceptor.ts"
 import * as LogCapture from "../guest/LogCapture.ts"
+import * as ReleaseHandler from "../guest/ReleaseHandler.ts"
 import * as ScheduledHandler from "../guest/ScheduledHandler.ts"
 import * as Shutdown from "../guest/Shutdown.ts"
 import * as Uncaught from "../guest/Uncaught.ts"
@@ -60,7 +61,8 @@ const load = async (options: Options, server: InstanceServer, head: Control.Star
   const handler = await ServerChoice.choose({ ...options, module, about, finished: finishedOf(server) })
   // A server can listen before its module has finished loading, and some modules never finish.
   const exports = Promise.race([running, new Promise((resolve) => setTimeout(resolve, exportsMs).unref())])
-  return ScheduledHandler.route(exports.then(HandlerDetection.detectScheduled).catch(() => undefined), handler, about)
+  const scheduled = exports.then(HandlerDetection.detectScheduled).catch(() => undefined)
+  return ReleaseHandler.route(running, ScheduledHandler.route(scheduled, handler, about), about)
 }
 
 /** `ListenInterceptor` must already be installed. */

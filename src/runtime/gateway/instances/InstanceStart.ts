@@ -111,13 +111,34 @@ export const copyEnv = (
   return copyUrl(copy).then((url) => ({ ...serverEnv(url), ...copy.project && { SHOAL_PREVIEW: copy.name } }))
 }
 
+/** Starts an instance, and evicts others for it as far as `room` allows. */
+export const launchWithRoom = async (
+  { eviction, executor }: Resources,
+  spec: Executor.StartSpec,
+  room: RoomRequest
+): Promise<Executor.Instance> => {
+  while (true) {
+    const need = room.need()
+    // Concurrent starts may have taken the room since this one was admitted.
+    if (takesNothing(need) && !eviction.offers(need, room.manifest)) {
+      throw new Executor.StartError({ reason: "capacity", message: "the node has no spare room" })
+    }
+    try {
+      return await executor.start({ ...spec, isSuccessor: need === "overdraft" })
+    } catch (error) {
+      // Keep trying, because a concurrent start may take the freed capacity.
+      if (!isCapacity(error) || !(executor.isFull || error.missingMb !== undefined)) throw error
+      if (!await eviction.makeRoom(room, error.missingMb)) throw error
+    }
+  }
+}
+
 /** Retries once if the bundle was corrupt and could be repaired. */
 export const run = async (
   resources: Resources,
   manifest: Link.Version,
   { domains: deployed, hooks, isBackground, isEssential, room }: Options
 ): Promise<Executor.Instance> => {
-  const { executor } = resources
   const { limits, name, options, version } = manifest
   const ofCopy = copyEnv(resources, manifest)
   const inherited = ofCopy === undefined ? resources.env : await ofCopy
@@ -128,23 +149,7 @@ export const run = async (
   const urgency = { isBackground, isScaleUp: room.need() === "reclaimable", waiting: room.waiting }
   const spec = { version, name, bundlePath, env, limits, options, domains, isEssential, ...urgency, ...hooks }
   const launch = (spec: Executor.StartSpec): Promise<Executor.Instance> =>
-    resources.volumes.use(manifest, "instance", (volume) => launchWithRoom({ ...spec, volume }))
-  const launchWithRoom = async (spec: Executor.StartSpec): Promise<Executor.Instance> => {
-    while (true) {
-      const need = room.need()
-      // Concurrent starts may have taken the room since this one was admitted.
-      if (takesNothing(need) && !resources.eviction.offers(need, manifest)) {
-        throw new Executor.StartError({ reason: "capacity", message: "the node has no spare room" })
-      }
-      try {
-        return await executor.start({ ...spec, isSuccessor: need === "overdraft" })
-      } catch (error) {
-        // Keep trying, because a concurrent start may take the freed capacity.
-        if (!isCapacity(error) || !(executor.isFull || error.missingMb !== undefined)) throw error
-        if (!await resources.eviction.makeRoom(room, error.missingMb)) throw error
-      }
-    }
-  }
+    resources.volumes.use(manifest, "instance", (volume) => launchWithRoom(resources, { ...spec, volume }, room))
   // A member without secrets still needs its neighbors' masked.
   const start = () =>
     (options?.secrets ?? options?.group ?? options?.kv) === undefined

@@ -15,6 +15,7 @@ import type { Pool } from "../dispatch/Call.ts"
 import type { Dispatcher } from "../dispatch/Dispatcher.ts"
 import { copyEnv, defaultEnvOf, isInterrupted } from "../instances/InstanceStart.ts"
 import { OutputMask, OutputWatch } from "./OutputMask.ts"
+import * as ReleaseTask from "./ReleaseTask.ts"
 
 type Prepared = Pick<Executor.StartSpec, "env" | "volume">
 
@@ -63,7 +64,10 @@ export class TaskRelay {
     const { isStreamed, manifest } = request
     if (this.#count > maxTasks) throw new Error(`the node has reached its limit of ${maxTasks} commands`)
     const bundlePath = await local.bundle(manifest)
-    if (!Launch.isLaunchFile(bundlePath)) throw new Error("the version is not an app; deploy it with --runtime process")
+    const isExport = request.label === "release" && request.command === undefined
+    if (!isExport && !Launch.isLaunchFile(bundlePath)) {
+      throw new Error("the version is not an app; deploy it with --runtime process")
+    }
     if (reply.isCanceled) return TaskLink.stopped
     const task: { running?: Executor.Task; isStopped: boolean } = { isStopped: false }
     const stop = reply.onCancel = (): void => {
@@ -89,7 +93,8 @@ export class TaskRelay {
       masks = { stdout: maskOf("stdout", secrets), stderr: maskOf("stderr", secrets) }
       const onStarted = () => reply.write({ _tag: "Started" })
       const output = { onStarted, onOutput: isStreamed ? onOutput : undefined }
-      return local.executor.run({ ...manifest, ...request, ...launch, ...output, bundlePath })
+      const spec = { ...manifest, ...request, ...launch, ...output, bundlePath }
+      return isExport ? ReleaseTask.start(local, manifest, spec) : local.executor.run(spec)
     }
     // A background process is stopped when a secret changes, and is then started again with the new value.
     const onChange = isStreamed ? undefined : stop
