@@ -116,7 +116,7 @@ it("can still delete when it is full", async () => {
 
 it("fails only the query that never ends or outgrows its memory", async () => {
   const numbers = "WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n)"
-  const hogs = { timeout: "count(*)", "too-large": "randomblob(100000)" }
+  const hogs = { timeout: "count(*)", "too-large": "zeroblob(1000000)" }
   for (const [code, column] of Object.entries(hogs)) {
     const [hog, neighbor] = await Promise.all([
       ask(`${numbers} SELECT ${column} FROM n`),
