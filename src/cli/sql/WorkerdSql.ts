@@ -103,7 +103,12 @@ export const importFile = Effect.fnUntraced(
     const { name, server } = target
     const params = { name }
     const [tables] = yield* run(target, [listTables])
-    if (!overwrite) yield* requireEmpty(target, tables?.results.map((row) => String(row["name"])) ?? [])
+    if (!overwrite) {
+      yield* requireEmpty(
+        target,
+        tables?.results.map((row) => row["name"]).filter((name) => typeof name === "string") ?? []
+      )
+    }
     const { stopped } = yield* AdminClient.call(server, "GET /system/functions/:name", {
       params,
       reads: pick(Schemas.Described, "stopped")

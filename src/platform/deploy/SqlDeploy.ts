@@ -61,7 +61,14 @@ export const migrate = Effect.fnUntraced(function*(manifest: Manifest.Manifest) 
 
     const { hasCopy, migrations } = yield* Effect.mapError(
       send<SqlLink.Changed>({ namespace, kind: "migrate", body: toBody(plan) }),
-      (error) => new AdminError.AdminError({ ...error, detail: `cannot migrate ${namespace}: ${error.detail}` })
+      ({ component, detail, reason, retryable, status }) =>
+        new AdminError.AdminError({
+          component,
+          reason,
+          retryable,
+          status,
+          detail: `cannot migrate ${namespace}: ${detail}`
+        })
     )
     for (const name of migrations) yield* ProgressStream.step(`applied the migration ${name} to ${namespace}`)
     if (hasCopy) {

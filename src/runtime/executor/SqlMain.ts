@@ -22,7 +22,7 @@ const scanShare = 0.1
 const { env } = process
 const client = new Client({ url: new URL(env[KvNames.urlVariable] ?? ""), token: env[KvNames.tokenVariable] ?? "" })
 const socket = new Net.Socket({ fd: Marker.descriptors.pipe })
-const send = Frames.makeWriter((frames) => Wire.write(socket, frames), process.nextTick)
+const send = Frames.makeWriter((frames) => Wire.write(socket, frames), (flush) => process.nextTick(flush))
 const mark = Marker.makeWriter(Marker.descriptors.marker)
 
 /** The kernel normally serves the file from memory. Once any of it has come from the disk, all of it is verified. */

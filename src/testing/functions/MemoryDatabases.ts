@@ -1,4 +1,5 @@
 /** A test's SQL databases. They run the code of a node's, on the store in memory, and SQLite reads the virtual time. */
+import * as DateTime from "effect/DateTime"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
@@ -26,9 +27,11 @@ const useClock = (database: DatabaseSync, originals: DatabaseSync, now: () => nu
   const call = (name: string, given: ReadonlyArray<SQLInputValue>) => {
     const values = [...given]
     for (const at of timeArguments[name] ?? []) {
-      const time = new Date(now()).toISOString()
-      if (/^subsec(?:ond)?$/i.test(String(values[at]))) values.splice(at, 0, time)
-      else if (at === values.length || String(values[at]).toLowerCase() === "now") values[at] = time
+      const time = DateTime.formatIso(DateTime.makeUnsafe(now()))
+      const value = values[at]
+      const word = typeof value === "string" ? value.toLowerCase() : undefined
+      if (word === "subsec" || word === "subsecond") values.splice(at, 0, time)
+      else if (at === values.length || word === "now") values[at] = time
     }
     const statement = originals.prepare(`SELECT ${name}(${values.map(() => "?").join()}) AS value`, {
       readBigInts: true

@@ -1,4 +1,5 @@
 /** Virtual time and seeded choices. Between two events, every promise that can settle does. */
+import assert from "node:assert"
 import * as Prng from "../../../src/library/swim/Prng.ts"
 import type * as Clock from "../../../src/os/Clock.ts"
 
@@ -32,7 +33,7 @@ export class Agenda implements Clock.Clock {
   }
 
   pick<A>(items: ReadonlyArray<A>): A {
-    return items[this.below(items.length)]!
+    return items[this.below(items.length)] ?? assert.fail()
   }
 
   /** Incompressible. */

@@ -1,5 +1,6 @@
 /** Three nodes with the production `Caller` and `Database`, on real files. Every operation on the store is a step at which
  * a fault can strike. */
+import assert from "node:assert"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import * as KvLink from "../../../src/contract/protocol/KvLink.ts"
@@ -93,7 +94,7 @@ export class Cluster {
     if (running.length === 0) return SqlLink.failure("overloaded", "no node is reachable")
 
     const isStray = attempt.kind === "query" && agenda.chance(this.#options.strayRate())
-    const node = isStray ? agenda.pick(running) : running[0]!
+    const node = isStray ? agenda.pick(running) : running[0] ?? assert.fail()
     const process = node.process ??= this.#start(node)
     return new Promise((resolve) => {
       process.pending.add(resolve)

@@ -1,4 +1,5 @@
 /** Checks a history against one local SQLite, which runs the applied requests in their order. */
+import assert from "node:assert"
 import { hash } from "node:crypto"
 import { DatabaseSync } from "node:sqlite"
 import type * as SqlLink from "../../../src/contract/protocol/SqlLink.ts"
@@ -102,9 +103,9 @@ export class Oracle {
     // A restore may be refused at any time, as when its upload was lost.
     if (call.request.kind === "replace") return outcome === "error"
     const before = this.#database.prepare("SELECT total_changes() AS count")
-    const { count } = before.get()!
+    const count = before.get()?.["count"]
     if (this.#transact(call.request, "ROLLBACK") !== outcome) return false
-    return outcome.startsWith("error") || before.get()!["count"] === count
+    return outcome.startsWith("error") || before.get()?.["count"] === count
   }
 
   #apply(call: Call): void {
@@ -115,7 +116,7 @@ export class Oracle {
     }
     if (request.kind !== "query") this.copies.add(this.contents)
     if (request.kind === "replace") {
-      if (outcome !== "error") this.#database.deserialize(this.#saved.get(request.backup.position)!)
+      if (outcome !== "error") this.#database.deserialize(this.#saved.get(request.backup.position) ?? assert.fail())
       return
     }
     const expected = this.#transact(request, "COMMIT")

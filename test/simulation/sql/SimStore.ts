@@ -1,4 +1,5 @@
 /** One namespace in memory. The store's own `Draft` decides each commit, including its limit. */
+import assert from "node:assert"
 import * as KvLink from "../../../src/contract/protocol/KvLink.ts"
 import { Draft } from "../../../src/platform/kv/database/Draft.ts"
 import * as Rows from "../../../src/platform/kv/database/Rows.ts"
@@ -52,12 +53,12 @@ export class SimStore {
     const conditions = { term: "sim", now: 0, maxBytes: KvLink.defaultStoreBytes, fullNode: undefined, blobs: [] }
     const draft = new Draft(this, this.#sequence, Gate.initial, conditions)
     const submission = { session: "sim", pass: Gate.initial.pass, number: this.#sequence, attempt: 1 }
-    const [result] = draft.submit({ ...submission, writes: [operation] })!
+    const [result] = draft.submit({ ...submission, writes: [operation] }) ?? assert.fail()
     const { rows, sequence } = draft.finish([])
     this.#sequence = sequence
     for (const row of rows) this.#put(row)
     if (result?._tag === "Written" && operation._tag === "Commit") this.#note(operation.writes)
-    return result!
+    return result ?? assert.fail()
   }
 
   #put(row: Row): void {
@@ -76,8 +77,8 @@ export class SimStore {
     const entry = writes.find(({ _tag, key }) => _tag === "Put" && key.startsWith("log/"))
     if (entry === undefined) return
 
-    const last = Patch.decode(this.#values.get(entry.key)!)
-    const { id, parts } = last.commit!
+    const last = Patch.decode(this.#values.get(entry.key) ?? assert.fail())
+    const { id, parts } = last.commit ?? assert.fail()
     const earlier = Array.from({ length: parts }, (_, at) => {
       const part = this.#values.get(Format.keys.part(Format.seqOf(entry.key), id, at))
       return part === undefined ? [] : Patch.decode(part).receipts

@@ -26,7 +26,10 @@ for (let count = 0; count < Number(values.seeds); count++) {
   }
 }
 
-for (const [step, rows] of Map.groupBy([...struck].sort(), ([name]) => name.split(" at ")[1])) {
+for (const [step, rows] of Map.groupBy(
+  [...struck].sort(([a], [b]) => a.localeCompare(b)),
+  ([name]) => name.split(" at ")[1]
+)) {
   console.log(`${step}: ${rows.map(([name, count]) => `${name.split(" ")[0]} ${count}`).join(", ")}`)
 }
 const { system, user } = process.cpuUsage()

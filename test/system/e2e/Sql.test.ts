@@ -28,9 +28,11 @@ const write = (migrations: Record<string, string>, settings: object = {}): strin
   })
 const inFolder = (name: string): string => Path.join(site.cluster.folder, name)
 const askAt = (node: string, ...statement: ReadonlyArray<unknown>) =>
-  site.cluster.node(node).json<any>("/function/notes", [statement])
+  site.cluster.node(node).json<ReadonlyArray<Record<string, unknown>> & { code?: string }>("/function/notes", [
+    statement
+  ])
 const ask = (...statement: ReadonlyArray<unknown>) => askAt("n2", ...statement)
-const texts = async () => (await ask("SELECT text FROM notes ORDER BY id")).map(({ text }: any) => text)
+const texts = async () => (await ask("SELECT text FROM notes ORDER BY id")).map(({ text }) => text)
 const fail = async (...args: ReadonlyArray<string>): Promise<string> => {
   const { code, stderr, stdout } = await site.attempt(args)
   expect(code, stdout + stderr).toBe(1)
@@ -51,7 +53,7 @@ it("migrates before it serves, and opens the database on one node", async () => 
     await askAt(node, "INSERT INTO notes (text) VALUES (?)", node)
   }
   expect(await texts()).toEqual(["n1", "n2", "n3"])
-  expect((await Promise.all(["n1", "n2", "n3"].map(countOpen))).sort()).toEqual([0, 0, 1])
+  expect((await Promise.all(["n1", "n2", "n3"].map(countOpen))).sort((a, b) => a - b)).toEqual([0, 0, 1])
 })
 
 it("stops a deploy at a failed or edited migration, and changes nothing", async () => {

@@ -34,13 +34,13 @@ it("applies each transfer exactly once, and fails none", async () => {
 
   const isOwner = async (node: Node) => /^shoal_sql_databases 1/m.test((await node.call("/metrics")).body)
   const owners = await Promise.all(cluster.alive.map(isOwner))
-  const owner = cluster.alive[owners.indexOf(true)]!
-  const others = cluster.alive.filter((node) => node !== owner).map(({ name }) => name)
-  let entry = cluster.node(others[0]!)
+  const owner = cluster.alive[owners.indexOf(true)] ?? expect.unreachable()
+  const [first = "", second = ""] = cluster.alive.filter((node) => node !== owner).map(({ name }) => name)
+  let entry = cluster.node(first)
   const awaitCopies = () =>
     waitUntil("three copies", async () => {
-      const { holders } = await entry.json<any>("/system/kv")
-      return holders.filter(({ state }: any) => state === "primary" || state === "current").length === 3
+      const { holders } = await entry.json<{ holders: ReadonlyArray<{ state: string }> }>("/system/kv")
+      return holders.filter(({ state }) => state === "primary" || state === "current").length === 3
     })
   await awaitCopies()
   await waitUntil("the function arrives", async () => (await entry.call("/system/functions/bank")).status === 200)
@@ -72,9 +72,9 @@ it("applies each transfer exactly once, and fails none", async () => {
 
   await restart(owner, "SIGKILL")
   await restart(cluster.node(owner.name), "SIGTERM")
-  await restart(cluster.node(others[1]!), "SIGTERM")
-  entry = cluster.node(others[1]!)
-  await restart(cluster.node(others[0]!), "SIGTERM")
+  await restart(cluster.node(second), "SIGTERM")
+  entry = cluster.node(second)
+  await restart(cluster.node(first), "SIGTERM")
 
   await entry.json("/system/kv/move", { to: postgres.url })
   await waitUntil("the move ends", async () => (await entry.json<Engine>("/system/kv/engine")).move === null)

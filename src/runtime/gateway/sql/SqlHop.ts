@@ -114,7 +114,7 @@ export const serve = (stream: MuxStream, handle: Handle): void => {
     for (const chunk of Wire.encode(frames)) stream.write(chunk)
     finish(frames.length)
   }
-  const send = Frames.makeWriter(write, process.nextTick)
+  const send = Frames.makeWriter(write, (flush) => process.nextTick(flush))
   const reject = (): void => stream.error(Hop.failedCode("bad-request"), "")
 
   stream.onEnd = () => finish(1)

@@ -22,8 +22,8 @@ it("leads to the last page from the first, and from any page in between", () => 
   for (let seed = 1; seed <= 100; seed++) {
     const random = Prng.make(seed)
     const pages: Array<Buffer> = [Buffer.alloc(pageBytes)]
-    while (pages.length < 5) pages.push(change(random, pages.at(-1)!))
-    const patches = pages.slice(1).map((page, at) => Patch.diff(7, pages[at]!, page))
+    while (pages.length < 5) pages.push(change(random, pages.at(-1) ?? expect.unreachable()))
+    const patches = pages.slice(1).map((page, at) => Patch.diff(7, pages[at] ?? expect.unreachable(), page))
     expect(Math.max(...patches.map(({ length }) => length)), `seed ${seed}`).toBeLessThanOrEqual(pageBytes + 8)
 
     const receipts = [["a", `"é"`], ["b", null]] as const
@@ -31,7 +31,7 @@ it("leads to the last page from the first, and from any page in between", () => 
     expect(segment.receipts).toEqual(receipts)
     for (const start of pages.map(copyOf)) {
       Patch.apply(segment.patch, (number) => number === 7 ? start : expect.unreachable())
-      expect(start.equals(pages.at(-1)!), `seed ${seed}`).toBe(true)
+      expect(start.equals(pages.at(-1) ?? expect.unreachable()), `seed ${seed}`).toBe(true)
     }
   }
 })
