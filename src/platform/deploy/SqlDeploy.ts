@@ -77,12 +77,27 @@ export const migrate = Effect.fnUntraced(function*(manifest: Manifest.Manifest) 
   }
 })
 
+/** workerd keeps D1 in the volume, so it would serve without the rows of the live version's databases. */
+const checkMoveToWorkerd = Effect.fnUntraced(function*(name: string) {
+  const live = yield* DeployEnvironment.findPrevious({ name })
+  const [[binding, namespace] = []] = live === undefined ? [] : KvNames.databasesOf(live)
+  if (namespace === undefined) return
+  return yield* AdminError.of(
+    "data-left-behind",
+    `on workerd, ${name} cannot use ${namespace}, and would leave its data behind. To move it, run ` +
+      `\`shoal stop ${name}\` and \`shoal sql export ${namespace} data.sql\`, deploy with --start-empty, and run ` +
+      `\`shoal start ${name}\` and \`shoal sql import ${name} data.sql --database ${binding} --overwrite\`. ` +
+      "The import replaces any rows that are written before it"
+  )
+})
+
 /** Rejects a database that workerd could not use, or that would start empty while a volume has the function's D1 data. */
 export const validate = Effect.fnUntraced(function*(
   request: Omit<Deployment, "bundle"> & { readonly startEmpty?: boolean }
 ) {
   const { name, options } = request
   const databases = KvNames.databasesOf(request)
+  if (options?.workerd !== undefined && request.startEmpty !== true) yield* checkMoveToWorkerd(name)
   if (databases.length === 0) return
   if (options?.workerd !== undefined) {
     return yield* AdminError.badRequest(
