@@ -10,7 +10,9 @@ it("lets a function query only its own databases, and never use their keys", asy
   const lane = new Lane<Tagged, Tagged>({ url, token }, 8)
   const send = (head: Tagged, body = "") => new Promise<object>((done) => lane.send(head, Buffer.from(body), done))
 
-  expect(await send({ _tag: "Query", namespace: "DB" })).toMatchObject({ value: Buffer.from("app/sql.DB") })
+  expect(await send({ _tag: "Query", namespace: "DB" })).toMatchObject({
+    value: Uint8Array.from(Buffer.from("app/sql.DB"))
+  })
   for (const namespace of ["KV", "other/sql.DB"]) {
     expect(await send({ _tag: "Query", namespace })).toMatchObject({ reason: "unbound" })
   }
