@@ -235,6 +235,10 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "the key-value store continues without its database",
       "An operator gave the database up. Restore the latest backup."
     ],
+    [
+      "deleting the copy from before the last migration or import",
+      "`--previous` no longer works for that database. Delete rows, or raise its [limit](limits.md#sql)."
+    ],
     ["a key-value operation failed", "This is a bug in Shoal. Report it with the stack trace."],
     [
       "closed a key-value connection",

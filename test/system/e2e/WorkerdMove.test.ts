@@ -32,6 +32,7 @@ it("moves the data out of the volume, and back", async ({ onTestFinished }) => {
   site.write("notes", { "migrations/2_tags.sql": "ALTER TABLE notes ADD tag DEFAULT 'new'" })
   await followRemedy("out.sql")
   expect(await rows()).toEqual([["kept", "new"]])
+  expect((await site.attempt(["rollback", "notes"])).stderr).toMatch(/would\s+run\s+without\s+notes\/sql\.DB/)
 
   await site.run("deploy", project)
   await site.run("sql", "query", "notes", "INSERT INTO notes VALUES ('later', NULL)")
