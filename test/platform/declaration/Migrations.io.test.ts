@@ -53,6 +53,8 @@ it("reads a file as Windows saves it", () => {
 it.each<[string, ...Parameters<typeof read>]>([
   ["it is unclear whether", each("migrations/a.sql"), ["A", "B"]],
   ["it is unclear whether", each("migrations/a.sql", "drizzle/a.sql")],
+  ["end with CR alone", { "migrations/a.sql": "-- Notes\rCREATE TABLE t (a);\r" }],
+  ["a NUL character", { "migrations/a.sql": "DELETE FROM t\0 WHERE a;" }],
   ["is not a directory", {}, ["DB"], "db"],
   [`is not under "sql"`, each("db/a.sql"), ["DB"], { OTHER: "db" }],
   ["section that undoes it", {
