@@ -81,7 +81,9 @@ export const read = (
 
     const names = list(directory)
     inputs.push(directory, ...names.map((name) => Path.join(directory, name)))
-    if (names.length > 0) plans[binding] = { table, migrations: names.map((name) => readOne(directory, name)) }
+    // A new file starts without statements. Once it was recorded as applied, it could not be filled in.
+    const migrations = names.map((name) => readOne(directory, name)).filter(({ statements }) => statements.length > 0)
+    if (migrations.length > 0) plans[binding] = { table, migrations }
     if (Buffer.byteLength(JSON.stringify(plans[binding] ?? "")) > maxBytes) {
       throw new Error(
         `the migrations in ${directory} exceed ${maxBytes / 2 ** 20} MiB: load data with \`shoal sql import\``

@@ -34,6 +34,11 @@ it("orders the files by number, and leaves out those that are no migration", () 
     .toEqual([["DB", "1_a.SQL", "2_b.up.sql", "3_d/migration.sql", "10_c.sql"]])
 })
 
+it("waits until a new file has a statement", () => {
+  expect(namesIn({ ...each("migrations/1.sql"), "migrations/2.sql": "-- Migration number: 0002\n" }))
+    .toEqual([["DB", "1.sql"]])
+})
+
 it("finds Drizzle's directory, and one for each database", () => {
   expect(namesIn(each("drizzle/0_a.sql"))).toEqual([["DB", "0_a.sql"]])
   expect(namesIn(each("migrations/A/0_a.sql", "migrations/B/0_b.sql"), ["A", "B", "C"]))
