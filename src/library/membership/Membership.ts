@@ -33,7 +33,6 @@ import * as Config from "./Config.ts"
 import * as Discovery from "./Discovery.ts"
 import * as ExitChecks from "./ExitChecks.ts"
 import * as Lease from "./lease/Lease.ts"
-import type { Link } from "./lease/Mail.ts"
 import { MessageSender } from "./MessageSender.ts"
 import type * as Metrics from "./Metrics.ts"
 import * as Shell from "./Shell.ts"
@@ -126,7 +125,8 @@ export interface Service {
    * step is not confirmed. Safe to call more than once. Rebuild the layer to rejoin. */
   readonly leave: Effect.Effect<void>
   /** Marks a failed member as left across the cluster, so that peers stop trying to reach it. The member can still
-   * rejoin by contacting a peer. Does nothing if it has already left. */
+   * rejoin by contacting a peer. Does nothing if it has already left. It also works for a member that is no longer
+   * listed, but that a leader or a state is still waiting for. */
   readonly forget: (name: MemberId) => Effect.Effect<void, NotFailed>
   /** Replaces this member's metadata (at most 512 bytes) and announces it. Has no effect after `leave`. */
   readonly setMetadata: (meta: Uint8Array) => Effect.Effect<void, TooLarge>
@@ -215,11 +215,18 @@ export interface Service {
   ) => Effect.Effect<void, InvalidMember | HasLeft>
 }
 
+type Link = Pick<Service, "broadcast" | "changes" | "members" | "messages" | "ready" | "self" | "send">
+
+const listMembers = ({ swim }: Shell.Shell, self: () => Member): ReadonlyArray<Member> => [
+  self(),
+  ...Swim.members(swim).slice(1).map(copy)
+]
+
 const linkOf = (shell: Shell.Shell, self: () => Member): Link => {
   const { broadcast, send } = new MessageSender(shell)
   return {
     self: Effect.sync(self),
-    members: Effect.sync(() => [self(), ...Swim.members(shell.swim).slice(1).map(copy)]),
+    members: Effect.sync(() => listMembers(shell, self)),
     changes: shell.changes.stream,
     ready: Deferred.await(shell.signals.ready),
     messages: (definition) => shell.messages.read(definition),
@@ -268,8 +275,14 @@ const make = Effect.fnUntraced(function*(
   const link = linkOf(shell, self)
   const leases = yield* Lease.make({
     ...link,
+    listMembers: () => listMembers(shell, self),
     // A saved member list replaces the seeds, which may be long gone.
-    awaitedSeeds: () => config.restore === undefined ? SeedMajority.awaited(swim).map(Transport.formatAddress) : [],
+    awaitedSeeds: (isReady) => {
+      if (config.restore !== undefined) return []
+      return (isReady ? SeedMajority.awaited(swim) : SeedMajority.others(swim)).map(Transport.formatAddress)
+    },
+    send: (to, kind, payload, onOutcome) =>
+      shell.messages.track((token) => shell.offer({ _tag: "Send", to, token, kind, payload }), onOutcome),
     sendOnce: (to, kind, payload) => shell.offer({ _tag: "SendOnce", to, kind, payload }),
     listen: (kind, listener) => void shell.messages.listeners.set(kind, listener)
   })
@@ -288,7 +301,9 @@ const make = Effect.fnUntraced(function*(
     forget: Effect.fnUntraced(function*(name: MemberId) {
       const status = Swim.member(swim, name)?.status
       const refused = yield* shell.ask({ _tag: "Forget", id: name })
-      if (refused !== undefined) return yield* new NotFailed({ name, status })
+      // A lease waits for a failed voter for longer than gossip remembers it.
+      const isForgotten = refused === undefined || (status === undefined && (yield* leases.forget(name)))
+      if (!isForgotten) return yield* new NotFailed({ name, status })
     }),
     setMetadata: announce,
     updateMetadata: (change) => Effect.suspend(() => announce(change(announced.slice()))),

@@ -26,11 +26,14 @@ type Reader = Queue.Queue<Delivery, Broadcast.SlowReader | Cause.Done>
 /** Runs inside the actor's turn, so it must be quick. */
 export type Listener = (from: Run, payload: Uint8Array) => void
 
+/** Takes undefined once the recipient has acknowledged a message, or the reason for the failure. */
+export type OnOutcome = (failure: string | undefined) => void
+
 export class Messages {
-  /** By kind, for the messages that are sent only once. */
+  /** By kind. A direct message with a listener goes to no reader. */
   readonly listeners = new Map<string, Listener>()
   private readonly readers = new Map<string, Set<Reader>>()
-  private readonly outcomes = new Map<number, Deferred.Deferred<string | undefined>>()
+  private readonly outcomes = new Map<number, OnOutcome>()
   private readonly counters: Counters
   private readonly compression: Compression.Compression | undefined
   private tokens = 0
@@ -47,13 +50,16 @@ export class Messages {
       this.deliver({ kind, origin, payload, direct: false })
     } else if (event._tag === "Received") {
       const { bootId, from, kind, once, payload } = event.message
-      if (once === true) this.listeners.get(kind)?.({ id: from, bootId }, payload)
-      else this.deliver({ kind, origin: from, payload, direct: true })
-    } else if (event._tag === "Sent") {
-      const outcome = this.outcomes.get(event.token)
-      this.outcomes.delete(event.token)
-      if (outcome !== undefined) Deferred.doneUnsafe(outcome, Effect.succeed(event.error))
-    }
+      const listener = this.listeners.get(kind)
+      if (listener !== undefined) listener({ id: from, bootId }, payload)
+      else if (once !== true) this.deliver({ kind, origin: from, payload, direct: true })
+    } else if (event._tag === "Sent") this.settle(event.token, event.error)
+  }
+
+  private settle(token: number, failure: string | undefined): void {
+    const onOutcome = this.outcomes.get(token)
+    this.outcomes.delete(token)
+    onOutcome?.(failure)
   }
 
   private deliver(delivery: Delivery): void {
@@ -80,12 +86,20 @@ export class Messages {
       if (this.final !== undefined) return Effect.succeed("stopped")
       const token = ++this.tokens
       const outcome = Deferred.makeUnsafe<string | undefined>()
-      this.outcomes.set(token, outcome)
+      this.outcomes.set(token, (failure) => Deferred.doneUnsafe(outcome, Effect.succeed(failure)))
       return Effect.ensuring(
         Effect.andThen(post(token), Deferred.await(outcome)),
         Effect.sync(() => this.outcomes.delete(token))
       )
     })
+
+  /** Like `outcome`, for a callback. `offer` returns whether it has queued the message. */
+  track(offer: (token: number) => boolean, onOutcome: OnOutcome): void {
+    const token = ++this.tokens
+    this.outcomes.set(token, onOutcome)
+    if (this.final !== undefined) this.settle(token, "stopped")
+    else if (!offer(token)) this.settle(token, "queue-full")
+  }
 
   /** Subscribes to future messages of one type, or of every type if the definition's name is empty. */
   read<A>(definition: Broadcast.Broadcast<A>): Stream.Stream<Broadcast.Message<A>, Broadcast.SlowReader> {
@@ -124,7 +138,6 @@ export class Messages {
     if (this.final !== undefined) return
     this.final = cause
     for (const readers of this.readers.values()) for (const queue of readers) Queue.failCauseUnsafe(queue, cause)
-    for (const outcome of this.outcomes.values()) Deferred.doneUnsafe(outcome, Effect.succeed("stopped"))
-    this.outcomes.clear()
+    for (const token of this.outcomes.keys()) this.settle(token, "stopped")
   }
 }

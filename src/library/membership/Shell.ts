@@ -46,8 +46,8 @@ export interface Shell {
   readonly messages: Messages
   readonly traffic: Traffic
   readonly post: (mail: Mail) => Effect.Effect<void>
-  /** Queues a command from a callback, or drops it if the mailbox is full. */
-  readonly offer: (command: Swim.Command) => void
+  /** Queues a command from a callback, and returns false if the mailbox is full. */
+  readonly offer: (command: Swim.Command) => boolean
   /** Runs a command on the core. Returns undefined on success, the reason if the core rejects it, or "stopped" after
    * shutdown. `veto` runs just before the command, and can return a reason to reject it. */
   readonly ask: (command: Swim.Command, veto?: () => string | undefined) => Effect.Effect<string | undefined>
@@ -124,7 +124,7 @@ export const make = Effect.fnUntraced(function*(config: Config) {
     messages,
     traffic,
     post,
-    offer: (command) => void mailbox.tellUnsafe({ _tag: "Command", command }),
+    offer: (command) => mailbox.tellUnsafe({ _tag: "Command", command }),
     ask: ask(mailbox),
     signals,
     stop,

@@ -9,6 +9,8 @@ import type { Contact, Seed } from "./state/JoinState.ts"
 /** A seed that is `stopped` belongs to no cluster, so it counts for neither side. */
 type Standing = "present" | "silent" | "stopped"
 
+const leadsToSelf = ({ contacts }: Seed): boolean => contacts.some(({ outcome }) => outcome === "self")
+
 const standingOf = (core: Core.Core, seed: Seed, listed: ReadonlyArray<Member.Address>): Standing => {
   const judge = ({ address, outcome }: Contact): Standing => {
     // A listed member counts among a lease's elders, even if it has failed.
@@ -26,6 +28,10 @@ const standingOf = (core: Core.Core, seed: Seed, listed: ReadonlyArray<Member.Ad
   return Majority.holds({ present, missing, winsTie: true }) ? "present" : "silent"
 }
 
+/** The seeds other than this member. */
+export const others = (core: Core.Core): ReadonlyArray<Member.Address> =>
+  core.joining.seeds.filter((seed) => !leadsToSelf(seed)).map(({ address }) => address)
+
 /** The silent seeds, unless they are outnumbered. */
 export const awaited = (core: Core.Core): ReadonlyArray<Member.Address> => {
   const { seeds } = core.joining
@@ -34,7 +40,7 @@ export const awaited = (core: Core.Core): ReadonlyArray<Member.Address> => {
   const { present = [], silent = [] } = Object.groupBy(seeds, (seed) => standingOf(core, seed, listed))
 
   // The list omits this member's own address, but not a name that leads to it.
-  const isNamed = seeds.some(({ contacts }) => contacts.some(({ outcome }) => outcome === "self"))
+  const isNamed = seeds.some(leadsToSelf)
   const own = core.joining.isSeed && !isNamed ? 1 : 0
   const isEnough = Majority.holds({ present: present.length + own, missing: silent.length, winsTie: false })
   return isEnough ? [] : silent.map(({ address }) => address)

@@ -12,6 +12,7 @@ it.each(
     ["reborn", 5],
     ["divided", 5],
     ["estranged", 3],
+    ["deaf", 3],
     ["", 4]
   ] as const
 )(

@@ -209,6 +209,20 @@ const play = Effect.fnUntraced(function*({ only, onTime, previous, seed, size: g
       yield* Effect.all([mend, cluster.cut(former, successor), cluster.cut(successor, former), wait(5000)])
       yield* end("stop", name)
     }),
+    /** The master can still send, but stops hearing the others, one soon after another. */
+    deaf: Effect.fnUntraced(function*() {
+      const [master] = membersOf([ledger.standing("master").leader ?? ""])
+      if (size < 3 || master === undefined) return
+
+      const others = [...running.values()].filter((member) => member !== master)
+      for (const other of others) {
+        yield* Effect.andThen(log(`cut ${other.name} > ${master.name}`), cluster.cut(other, master))
+        if (other === others[0]) yield* wait(1300 * random())
+      }
+      // Its requests keep the others' votes taken until its own lease has ended.
+      yield* wait(3000)
+      yield* requireProgress("a deaf master", { gossip: 20_000, master: 20_000, value: 20_000, map: 20_000 })
+    }),
     /** The others go on without one member, and then all restart. */
     outdated: Effect.fnUntraced(function*() {
       const [alone = "", ...others] = names.toSorted(() => random() - 0.5)

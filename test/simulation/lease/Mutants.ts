@@ -50,8 +50,13 @@ export const all: ReadonlyArray<Mutant> = [
     "resumes",
     ["membership/lease/Lease", "if (leases.isIdle) return", "return"],
     ["membership/lease/Candidacy", "known = this.#retireGone(known, census)", "known = known"],
-    ["membership/lease/Quorum", `_tag === "left" || `, ""]
+    ["membership/lease/Census", `_tag === "left" || `, ""]
   ),
+  mutant("deaf-holder-shrinks", "deaf", 3, "resumes", [
+    "membership/lease/Candidacy",
+    "if (isSmaller &&",
+    "if (false &&"
+  ]),
   mutant("founds-at-once", "stranded", 3, "fence", ["membership/lease/Quorum", "return mayFound && ", "return "]),
   mutant(
     "no-recovery-after-lease",

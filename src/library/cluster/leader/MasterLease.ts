@@ -1,4 +1,5 @@
-/** The lease that the master asks for. All of a member's users share it. */
+/** The lease that the master asks for. All of a member's users share it. The target of a handover asks too, so that it can
+ * act as soon as it has the role. */
 import * as Effect from "effect/Effect"
 import * as PubSub from "effect/PubSub"
 import type * as Scope from "effect/Scope"
@@ -8,12 +9,18 @@ import * as Fence from "../../membership/lease/Fence.ts"
 import * as Lease from "../../membership/lease/Lease.ts"
 import * as Membership from "../../membership/Membership.ts"
 import type { ClusterActor } from "../ClusterActor.ts"
+import * as ElectionState from "../election/ElectionState.ts"
+import * as HandoverDriver from "../handover/HandoverDriver.ts"
+import type { ClusterState } from "../state/ClusterState.ts"
 import * as Shared from "./Shared.ts"
 
 export interface MasterLease extends Lease.Handle {
   /** Emits at once, and then whenever the term or the wait may have changed. */
   readonly changes: Stream.Stream<void>
 }
+
+const isMasterOrSuccessor = ({ election, handover }: ClusterState): boolean =>
+  ElectionState.isMaster(election) || HandoverDriver.isFollowing(handover)
 
 const make = Effect.fnUntraced(function*(actor: ClusterActor["Service"]) {
   const news = yield* PubSub.sliding<void>({ capacity: 1, replay: 1 })
@@ -25,8 +32,8 @@ const make = Effect.fnUntraced(function*(actor: ClusterActor["Service"]) {
     "master lease",
     Stream.runForEach(
       actor.views,
-      ({ bootId, reign, role }) =>
-        Effect.sync(() => lease.want(role === "master", Fence.ofTerm(reign?.epoch ?? 0, bootId)))
+      ({ bootId, reign }) =>
+        Effect.sync(() => lease.want(actor.peek(isMasterOrSuccessor), Fence.ofTerm(reign?.epoch ?? 0, bootId)))
     )
   )
   return { ...lease, changes: Stream.fromPubSub(news) }

@@ -98,6 +98,7 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
     HandoverDriver.cancel(self, "the process was paused", now, out)
   }
 
+  const wasSuccessor = HandoverDriver.isFollowing(self.handover)
   apply(self, input, out)
   if (RouteLookup.isLookup(input)) return // Lookups do not affect roles or timers.
 
@@ -114,7 +115,8 @@ export const step = (self: ClusterState, input: Input, out: Array<Output>): void
   HandoverDriver.settle(self, now, out)
   for (const held of HandoverDriver.release(self.handover)) apply(self, { ...held, now }, out)
 
-  if (self.changed) {
+  // A successor asks for the master's lease while it is still loading.
+  if (self.changed || HandoverDriver.isFollowing(self.handover) !== wasSuccessor) {
     self.changed = false
     out.push({ _tag: "ViewChanged" })
   }

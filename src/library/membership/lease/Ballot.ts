@@ -106,7 +106,8 @@ export const majority = (voters: number): number => Math.floor(voters / 2) + 1
 
 export const recordVote = (self: Ballot, voter: MemberId, answer: LeaseResponse): void => {
   const { at, fence, granted, holder, left } = answer
-  if (at > self.time) return
+  // A refusal from before this attempt says nothing about it.
+  if (at > self.time || (self.state === "asks" && at < self.since && !granted)) return
   self.others.delete(voter)
   if (Fence.isValid(fence)) self.known = Math.max(self.known, fence)
   // Ignore leases granted during an earlier candidacy, because this member has already released them.
@@ -133,6 +134,22 @@ export const recordMismatch = (self: Ballot, voter: MemberId): void => {
 /** Schedules an immediate poll because the leader may be gone. */
 export const pollNow = (self: Ballot): void => {
   if (self.state === "follows") self.next = self.time
+}
+
+/** Asks for the lease right after the term with `fence` has released it. The voters are then known to be free, and the
+ * next token can be chosen without them, so this takes one round trip instead of three. If either assumption is wrong,
+ * the voters' responses correct it. */
+export const succeed = (self: Ballot, { fence, wall }: { readonly fence: number; readonly wall: number }): void => {
+  const next = Fence.next({ known: Math.max(self.known, fence), bootId: self.candidate, wall })
+  if (self.state !== "follows" || !Fence.isValid(next)) return
+
+  // Requests are told apart by their times, and an earlier one may have had this one.
+  self.since = ++self.time
+  self.fence = self.known = next
+  const free = { heard: -Infinity, until: -Infinity, grantedAt: -Infinity, fence, freeAt: self.time, holder: undefined }
+  for (const voter of self.voters) self.votes.set(voter, free)
+  candidate(self)
+  self.next = self.time
 }
 
 /** Advances the ballot and returns the request to send to the voters, if any. */

@@ -4,7 +4,7 @@
  * Invariants: L1 (two leaders never run at once). */
 import { type BootId, isActive, type Member, type MemberId, type Run } from "../../swim/Member.ts"
 import * as Ballot from "./Ballot.ts"
-import type { Census } from "./Census.ts"
+import { type Census, isGone } from "./Census.ts"
 import * as Electorate from "./Electorate.ts"
 import * as Quorum from "./Quorum.ts"
 import type { LeaseAction, LeaseResponse } from "./Voter.ts"
@@ -25,6 +25,8 @@ export interface Observation {
   readonly known: Electorate.Known
   readonly mayFound: boolean
   readonly awaitedSeeds: ReadonlyArray<string>
+  /** The fence of a term that has just released the lease. */
+  readonly released: number | undefined
   /** See `Lease.Options`. */
   readonly copies: (() => ReadonlyArray<Run> | undefined) | undefined
 }
@@ -65,11 +67,15 @@ export class Candidacy {
   readonly #self: Run
   readonly #contacts = new Map<MemberId, Contact>()
   #proposal: { readonly electorate: Electorate.Electorate; readonly at: number } | undefined
+  /** When it asked the voters to answer once more, before it removes one of them. */
+  #rollCallAt: number | undefined
   #serial = 0
   #pollMs = minPollMs
   #situation: Quorum.Situation | undefined
   /** The members whose votes could matter in `#situation`. */
   #voters: ReadonlyArray<Member> = []
+  /** The former `#voters` that gossip no longer lists. A seat has no name, and the operator needs one to forget it. */
+  #unlisted: ReadonlyArray<Member> = []
   #awaitedSeeds: ReadonlyArray<string> = []
 
   /** Its fence will be higher than `after`. */
@@ -147,7 +153,7 @@ export class Candidacy {
 
   /** Nobody else has held the lease during this term, so a voter that is gone has voted for nothing unknown. */
   #retireGone(known: Electorate.Known, census: Census): Electorate.Known {
-    const gone = Electorate.seats(known).filter((seat) => ["left", "replaced"].includes(census.fateOf(seat)._tag))
+    const gone = Electorate.seats(known).filter((seat) => isGone(census.fateOf(seat)))
     return gone.reduce((left, [, bootId]) => Electorate.retire(left, bootId), known)
   }
 
@@ -164,6 +170,8 @@ export class Candidacy {
     { census, copies }: Observation,
     favorites: ReadonlyArray<Member>
   ): Electorate.Known {
+    const rollCallAt = this.#rollCallAt
+    this.#rollCallAt = undefined
     if (this.#proposal !== undefined || (copies !== undefined && copies() === undefined)) return known
 
     const seated = Electorate.seats(known).map(([, bootId]) => bootId)
@@ -175,6 +183,14 @@ export class Candidacy {
     // One copy would not survive a crash, so the last other voter keeps its seat until it is gone.
     const hasOthers = Electorate.seats(known).some((seat) => census.fateOf(seat).member?.id !== this.#self.id)
     if (copies !== undefined && seats.length === 1 && hasOthers) return known
+
+    // A holder that has stopped receiving finds its voters silent one by one, while its proposals still reach them. The
+    // others would then need its vote for the smaller electorate, so it first makes sure that it still hears a majority.
+    const isSmaller = seated.some((bootId) => !seats.some(([, run]) => run === bootId))
+    if (isSmaller && (rollCallAt === undefined || !Ballot.isGrantedSince(this.ballot, rollCallAt))) {
+      this.#rollCallAt = rollCallAt ?? ++this.ballot.time
+      return known
+    }
 
     const { fence } = this.ballot
     const electorate = { origin: Electorate.all(known)[0]?.origin ?? fence, fence, serial: ++this.#serial, seats }
@@ -188,6 +204,10 @@ export class Candidacy {
     const elders = census.elders.filter((member) => !this.#isDeaf(member))
     const situation = { known, census, elders, mayFound, guardsData: copies !== undefined, isLossAccepted }
     const voters = Quorum.voters(situation)
+    const unknown = Electorate.seats(known).filter((seat) => census.fateOf(seat)._tag === "unknown")
+    this.#unlisted = [...this.#unlisted, ...this.#voters].filter(({ bootId }) =>
+      unknown.some(([, run]) => run === bootId)
+    )
     this.#voters = voters
     for (const voter of voters) this.#contactOf(voter)
     ballot.voters = voters.map(({ id }) => id)
@@ -207,7 +227,8 @@ export class Candidacy {
 
   /** While every voter keeps up, they take turns. */
   #divide(recipients: ReadonlyArray<Member>, known: Electorate.Known): Pick<Step, "renewing" | "to"> {
-    if (!this.isLeading || this.#proposal !== undefined) return { to: recipients, renewing: [] }
+    const isChanging = this.#proposal !== undefined || this.#rollCallAt !== undefined
+    if (!this.isLeading || isChanging) return { to: recipients, renewing: [] }
 
     const signature = Electorate.signature(known)
     const renewing = recipients.filter((member) => this.#isCurrent(member, signature))
@@ -220,26 +241,28 @@ export class Candidacy {
 
   step(observation: Observation): Step {
     const { ballot } = this
-    const { census, now, wall } = observation
+    const { census, now, released, wall } = observation
     let known = observation.known
     this.#awaitedSeeds = observation.awaitedSeeds
 
     Ballot.advanceClock(ballot, { now, wall })
     if (this.isLeading && ballot.time < ballot.heldUntil) known = this.#retireGone(known, census)
     let situation = this.#count(known, observation)
+    if (released !== undefined) Ballot.succeed(ballot, { fence: released, wall })
     let wish = Ballot.step(ballot, { now, wall, older: 0 })
     const favorites = this.#favorites(observation)
 
     if (this.isLeading) {
       this.basis ??= Quorum.decide(situation, (id) => (ballot.votes.get(id)?.until ?? 0) > ballot.time)
       const before = known
+      const hadRollCall = this.#rollCallAt !== undefined
       known = this.#propose(this.#commit(known), observation, favorites)
       if (known !== before) {
         situation = this.#count(known, observation)
         wish = "hold"
-      }
+      } else if (this.#rollCallAt !== undefined && !hadRollCall) wish = "hold"
     } else if (wish === "look") {
-      // The last holder is usually about to release the lease.
+      // The last holder may release the lease without telling this member.
       ballot.next = Math.min(ballot.next, ballot.time + this.#pollMs)
       ballot.due = Math.min(ballot.due, ballot.next)
       this.#pollMs = Math.min(deafMs, 2 * this.#pollMs)
@@ -278,6 +301,7 @@ export class Candidacy {
     if (Quorum.decide({ ...situation, mayFound: seeds.length === 0 }, isExpected) !== undefined) return undefined
 
     const lost = [...new Set(Quorum.lost(situation).map(({ id }) => id))]
-    return { answered, missing: voters.filter(({ id }) => !answered.includes(id)), lost, seeds }
+    const missing = [...voters.filter(({ id }) => !answered.includes(id)), ...this.#unlisted]
+    return { answered, missing, lost, seeds }
   }
 }

@@ -6,10 +6,13 @@ import * as Electorate from "./Electorate.ts"
 const maxElders = 16
 
 /** What has become of a voter's process. It is `replaced` if its member has restarted, and `unknown` if gossip has never
- * mentioned the member, or no longer does. */
+ * mentioned the member, or no longer does. An operator can declare an unknown voter `forgotten`. */
 export type Fate =
   | { readonly _tag: "listed" | "left" | "replaced"; readonly member: Member }
-  | { readonly _tag: "unknown"; readonly member?: undefined }
+  | { readonly _tag: "unknown" | "forgotten"; readonly member?: undefined }
+
+/** Whether a voter will never vote again. */
+export const isGone = ({ _tag }: Fate): boolean => _tag === "left" || _tag === "replaced" || _tag === "forgotten"
 
 export class Census {
   /** The oldest members that have not left, including failed ones. They found a lease, and hear of each electorate. */
@@ -17,8 +20,10 @@ export class Census {
   readonly #byHash: ReadonlyMap<number, Member>
   /** A master asks for these whenever its state changes. */
   readonly #voters = new WeakMap<Electorate.Known, ReadonlyArray<Run>>()
+  readonly #forgotten: ReadonlySet<number>
 
-  constructor(members: ReadonlyArray<Member>) {
+  constructor(members: ReadonlyArray<Member>, forgotten: ReadonlySet<number> = new Set()) {
+    this.#forgotten = forgotten
     this.#byHash = new Map(members.map((member) => [Electorate.hashOf(member.id), member]))
 
     const byAge = members.filter(({ status }) => status !== "left")
@@ -30,7 +35,7 @@ export class Census {
 
   fateOf([hash, bootId]: Electorate.Seat): Fate {
     const member = this.#byHash.get(hash)
-    if (member === undefined) return { _tag: "unknown" }
+    if (member === undefined) return { _tag: this.#forgotten.has(bootId) ? "forgotten" : "unknown" }
     if (member.bootId !== bootId) return { _tag: "replaced", member }
     return { _tag: member.status === "left" ? "left" : "listed", member }
   }

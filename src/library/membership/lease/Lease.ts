@@ -4,28 +4,38 @@
  * Invariants: L1 (two leaders never run at once), L2 (each term has a higher fence). */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import * as Latch from "effect/Latch"
 import * as Queue from "effect/Queue"
 import * as Scope from "effect/Scope"
 import * as Stream from "effect/Stream"
 import * as Background from "../../actor/Background.ts"
 import * as Grace from "../../actor/Grace.ts"
 import { monotonicMillis } from "../../actor/MonotonicClock.ts"
-import { type Run } from "../../swim/Member.ts"
+import type { Member, MemberId, Run } from "../../swim/Member.ts"
 import * as Alarm from "../Alarm.ts"
+import type * as Broadcast from "../Broadcast.ts"
+import type { Change } from "../Changes.ts"
+import type { MessageSender } from "../MessageSender.ts"
 import { type Wait } from "./Candidacy.ts"
 import { Census } from "./Census.ts"
+import * as Electorate from "./Electorate.ts"
 import { Leases, type Options, type Slot, type Term } from "./Leases.ts"
-import { type Link, Mail } from "./Mail.ts"
-import { AcceptLoss } from "./Note.ts"
+import { Mail, type Post } from "./Mail.ts"
+import { AcceptLoss, Forgotten } from "./Note.ts"
 import { type Datagrams, Renewals } from "./Renewals.ts"
 import * as Voter from "./Voter.ts"
 
 export type { Options, Term, Wait }
 
 /** The member services that leases depend on. */
-export interface Host extends Link, Datagrams {
-  /** The seeds that keep this member from founding a lease. See `SeedMajority`. */
-  readonly awaitedSeeds: () => ReadonlyArray<string>
+export interface Host extends Post, Datagrams, Pick<MessageSender, "broadcast"> {
+  readonly self: Effect.Effect<Member>
+  readonly listMembers: () => ReadonlyArray<Member>
+  readonly changes: Stream.Stream<Change>
+  readonly ready: Effect.Effect<void>
+  readonly messages: <A>(kind: Broadcast.Broadcast<A>) => Stream.Stream<Broadcast.Message<A>, Broadcast.SlowReader>
+  /** The seeds that keep this member from founding a lease: all of them until it is ready. See `SeedMajority`. */
+  readonly awaitedSeeds: (isReady: boolean) => ReadonlyArray<string>
 }
 
 /** This member's side of one lease. */
@@ -50,6 +60,8 @@ export interface Service {
   readonly open: (name: string, options: Options) => Effect.Effect<Handle, never, Scope.Scope>
   /** Lets every candidate go on that is waiting because most of its voters have restarted. */
   readonly acceptLoss: Effect.Effect<void>
+  /** Stops waiting for a voter that gossip does not list. Returns false if no lease has a voter of that name. */
+  readonly forget: (name: MemberId) => Effect.Effect<boolean>
   /** Gives up this member's leases and votes, so that the others need not wait for them. */
   readonly retire: Effect.Effect<void>
 }
@@ -66,13 +78,19 @@ const foundingMs = 3000
 const stopMs = 750
 const farewellMs = 250
 
-const handleOf = (leases: Leases, slot: Slot, wake: () => void): Handle => ({
+interface Driver {
+  /** Sends a slot's next requests now. Its `onChange` is left to the next step. */
+  readonly act: (slot: Slot) => void
+  /** Requests a step. */
+  readonly wake: () => void
+}
+
+const handleOf = (leases: Leases, slot: Slot, { act, wake }: Driver): Handle => ({
   want: (isWanted, after = 0) => {
     slot.after = Math.max(slot.after, after)
     if (isWanted === slot.isWanted) return
     slot.isWanted = isWanted
-    if (!isWanted) leases.advance(slot)
-    wake()
+    act(slot)
   },
   term: () => {
     leases.refresh(slot)
@@ -85,7 +103,7 @@ const handleOf = (leases: Leases, slot: Slot, wake: () => void): Handle => ({
   occupy: Effect.asVoid(Effect.acquireRelease(Effect.sync(() => slot.occupants++), () =>
     Effect.sync(() => {
       slot.occupants--
-      wake()
+      act(slot)
     })))
 })
 
@@ -112,24 +130,46 @@ export const make = Effect.fnUntraced(function*(link: Host): Effect.fn.Return<Se
   const leases: Leases = new Leases({ id, bootId }, { clock, mail, renewals, wake, later })
   const alarm = Alarm.make({ clock, scope, ring: wake })
   let isCensusStale = true
-  let awaitsSeeds = false
+  /** While `ready`, `leases.mayFound` alone says whether the founding delay is over. */
+  let founding: "joining" | "awaitsSeeds" | "ready" = "joining"
 
-  const pass = Effect.gen(function*() {
-    if (awaitsSeeds) {
+  /** Open while no term is waiting for its work to stop. */
+  const released = Latch.makeUnsafe(true)
+
+  const observe = (): void => {
+    if (founding === "joining") leases.awaitedSeeds = link.awaitedSeeds(false)
+    if (founding === "awaitsSeeds") {
       // A member that has heard of any voters has met the cluster, even if most of its seeds are gone.
-      leases.awaitedSeeds = leases.knowsVoters ? [] : link.awaitedSeeds()
+      leases.awaitedSeeds = leases.knowsVoters ? [] : link.awaitedSeeds(true)
       leases.mayFound = leases.awaitedSeeds.length === 0
-      awaitsSeeds = !leases.mayFound
+      if (leases.mayFound) founding = "ready"
       isCensusStale = true
     }
     if (isCensusStale && [...leases.slots].some(({ isWanted }) => isWanted)) {
       isCensusStale = false
-      leases.census = new Census(yield* link.members)
+      leases.census = new Census(link.listMembers(), leases.forgotten)
     }
-    yield* alarm.arm(leases.step())
-    for (const work of [...mail.take(), ...delayed.splice(0)]) yield* Effect.forkIn(work, scope)
+  }
+  const act = (slot: Slot): void => {
+    observe()
+    leases.advance(slot)
+    leases.release(slot)
+    mail.flush()
+    wake()
+  }
+  /** Returns when to call it again. */
+  const step = (): number => {
+    observe()
+    const due = leases.step()
+    mail.flush()
+    if ([...leases.slots].some(({ ended }) => ended.length > 0)) released.closeUnsafe()
+    else released.openUnsafe()
+    return due
+  }
+  const pass = Effect.gen(function*() {
+    yield* alarm.arm(step())
+    for (const work of delayed.splice(0)) yield* Effect.forkIn(work, scope)
   })
-  yield* Background.fork("lease messages", mail.read)
   yield* Background.fork("leases", Effect.forever(Effect.andThen(Queue.take(wakes), pass)))
 
   /** Only a candidate needs these. */
@@ -144,10 +184,13 @@ export const make = Effect.fnUntraced(function*(link: Host): Effect.fn.Return<Se
     })
     const allowFounding = Effect.gen(function*() {
       yield* link.ready
+      founding = "ready"
+      leases.awaitedSeeds = []
+
       const leftMs = startedAt + foundingMs - monotonicMillis(clock)
       if (yield* Grace.MayHaveRestarted) {
         if (leftMs > 0) yield* Grace.sleep(leftMs)
-        awaitsSeeds = true
+        founding = "awaitsSeeds"
       } else leases.mayFound = true
       wake()
     })
@@ -157,14 +200,16 @@ export const make = Effect.fnUntraced(function*(link: Host): Effect.fn.Return<Se
       "lease losses",
       Effect.eventually(Stream.runForEach(link.messages(AcceptLoss), () => accept))
     )
+    const onForgotten = ({ value }: Broadcast.Message<ReadonlyArray<number>>) =>
+      Effect.andThen(Effect.sync(() => leases.forget(value)), onChange)
+    yield* Background.fork(
+      "forgotten voters",
+      Effect.eventually(Stream.runForEach(link.messages(Forgotten), onForgotten))
+    )
     yield* Background.once("lease founding", allowFounding)
   })
   const startWatching = yield* Effect.cached(watch.pipe(Scope.provide(scope), Effect.provideContext(context)))
 
-  const sendNow = Effect.suspend(() => Effect.all(mail.take(), { concurrency: "unbounded", discard: true })).pipe(
-    Effect.interruptible,
-    Effect.timeoutOption(farewellMs)
-  )
   const open: Service["open"] = Effect.fnUntraced(function*(name, options) {
     yield* startWatching
     const election = Voter.electionId(name)
@@ -178,7 +223,7 @@ export const make = Effect.fnUntraced(function*(link: Host): Effect.fn.Return<Se
       occupants: 0,
       reported: ""
     }
-    const handle = handleOf(leases, slot, wake)
+    const handle = handleOf(leases, slot, { act, wake })
     leases.slots.add(slot)
     yield* Effect.addFinalizer(() =>
       Effect.sync(() => {
@@ -194,12 +239,17 @@ export const make = Effect.fnUntraced(function*(link: Host): Effect.fn.Return<Se
   const retire = Effect.gen(function*() {
     if (leases.isIdle) return
     leases.isLeaving = true
-    leases.step()
-    const isBusy = (): boolean => [...leases.slots].some(({ ended }) => ended.length > 0)
-    for (let waitedMs = 0; waitedMs < stopMs && isBusy(); waitedMs += 25) yield* Effect.sleep(25)
+    step()
+    yield* Effect.timeoutOption(Effect.interruptible(released.await), stopMs)
 
-    leases.retire(new Census(yield* link.members))
-    yield* sendNow
+    leases.retire(new Census(link.listMembers()))
+    const farewell = Effect.callback<void>((resume) => mail.flush(() => resume(Effect.void)))
+    yield* Effect.timeoutOption(Effect.interruptible(farewell), farewellMs)
   })
-  return { open, retire, acceptLoss: Effect.ignore(link.broadcast(AcceptLoss, null), { log: "Warn" }) }
+  const forget: Service["forget"] = Effect.fnUntraced(function*(name) {
+    const runs = new Set(leases.seats.filter(([hash]) => hash === Electorate.hashOf(name)).map(([, bootId]) => bootId))
+    if (runs.size > 0) yield* Effect.ignore(link.broadcast(Forgotten, [...runs]), { log: "Warn" })
+    return runs.size > 0
+  })
+  return { open, forget, retire, acceptLoss: Effect.ignore(link.broadcast(AcceptLoss, null), { log: "Warn" }) }
 })

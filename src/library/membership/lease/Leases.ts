@@ -54,6 +54,8 @@ interface Parts {
 export class Leases {
   readonly slots = new Set<Slot>()
   census = new Census([])
+  /** The boot IDs of the voters that were forgotten after gossip had dropped them. Only `forget` changes it. */
+  forgotten: ReadonlySet<number> = new Set()
   mayFound = false
   /** The seeds that keep `mayFound` false. */
   awaitedSeeds: ReadonlyArray<string> = []
@@ -69,6 +71,8 @@ export class Leases {
   /** Each voter is one process, so it has made no promise before it started. */
   readonly #voter = Voter.make({ lease: leaseMs, now: -Infinity })
   readonly #known = new Map<number, Electorate.Known>()
+  /** By lease, the last term that another member has released, until a candidate acts on it. */
+  readonly #released = new Map<number, { readonly fence: number; readonly at: number }>()
   #candidates = 0
 
   constructor(self: Run, parts: Parts) {
@@ -101,7 +105,11 @@ export class Leases {
     const known = this.#learn(election, entry.known)
     const candidacy = [...this.slots].find((slot) => slot.election === election)?.candidacy
     if (entry._tag === "Ask") {
-      const answer = Voter.judge(this.#voter, entry, { from: from.id, now: this.#times().now })
+      const { now } = this.#times()
+      const answer = Voter.judge(this.#voter, entry, { from: from.id, now })
+      // A candidate that withdraws has no fence, and may have lost to a holder that is still there.
+      const isEndOfTerm = entry.wish === "release" && entry.fence > 0 && from.id !== this.#self.id
+      if (isEndOfTerm) this.#released.set(election, { fence: entry.fence, at: now })
       if (answer !== undefined) this.#mail.post(from.id, { _tag: "Answer", ...answer, election, known })
     } else if (entry._tag === "Retire") {
       // Until its vote expires, another member may be counting it.
@@ -145,6 +153,12 @@ export class Leases {
     this.#wake()
   }
 
+  #takeReleased(election: number, now: number): number | undefined {
+    const released = this.#released.get(election)
+    this.#released.delete(election)
+    return released !== undefined && now < released.at + leaseMs ? released.fence : undefined
+  }
+
   advance(slot: Slot): void {
     if (!slot.isWanted || this.isLeaving) return this.#end(slot)
 
@@ -156,7 +170,8 @@ export class Leases {
 
     const term = candidacy.isLeading ? candidacy.ballot.fence : undefined
     const { awaitedSeeds, census, mayFound } = this
-    const observation = { ...times, awaitedSeeds, census, mayFound, copies, known: this.knownOf(election) }
+    const released = this.#takeReleased(election, times.now)
+    const observation = { ...times, awaitedSeeds, census, mayFound, copies, released, known: this.knownOf(election) }
     const { known, renewing, to, wish } = candidacy.step(observation)
     this.#known.set(election, known)
     if (term !== undefined && (!candidacy.isLeading || candidacy.ballot.fence !== term)) return this.#end(slot)
@@ -181,6 +196,16 @@ export class Leases {
     for (const { candidacy, election } of this.slots) {
       if (asks.some((ask) => ask.election === election)) candidacy?.recordDelivery(to)
     }
+  }
+
+  /** The voters of every lease. */
+  get seats(): ReadonlyArray<Electorate.Seat> {
+    return [...this.#known.values()].flatMap(Electorate.seats)
+  }
+
+  forget(runs: ReadonlyArray<number>): void {
+    const seated = new Set(this.seats.map(([, bootId]) => bootId))
+    this.forgotten = this.forgotten.union(new Set(runs)).intersection(seated)
   }
 
   get isIdle(): boolean {

@@ -1,20 +1,16 @@
-/** Sends the entries of all leases in one message for each member. */
+/** Sends the entries of all leases in one message for each member. It uses no fibers, because each one would cost a turn of
+ * the event loop, and turns are long during a handover. */
 import * as Arr from "effect/Array"
-import * as Effect from "effect/Effect"
-import * as Stream from "effect/Stream"
-import type { Member, MemberId, Run } from "../../swim/Member.ts"
-import type * as Broadcast from "../Broadcast.ts"
-import type { Change } from "../Changes.ts"
-import type { MessageSender } from "../MessageSender.ts"
+import { constVoid } from "effect/Function"
+import * as Result from "effect/Result"
+import type { MemberId, Run } from "../../swim/Member.ts"
+import type { Listener, OnOutcome } from "../Messages.ts"
 import { type Entry, Note } from "./Note.ts"
 
-/** The part of `Membership` that leases use. */
-export interface Link extends Pick<MessageSender, "broadcast" | "send"> {
-  readonly self: Effect.Effect<Member>
-  readonly members: Effect.Effect<ReadonlyArray<Member>>
-  readonly changes: Stream.Stream<Change>
-  readonly ready: Effect.Effect<void>
-  readonly messages: <A>(kind: Broadcast.Broadcast<A>) => Stream.Stream<Broadcast.Message<A>, Broadcast.SlowReader>
+/** Acknowledged messages between members. */
+export interface Post {
+  readonly send: (to: MemberId, kind: string, payload: Uint8Array, onOutcome: OnOutcome) => void
+  readonly listen: (kind: string, listener: Listener) => void
 }
 
 interface Handlers {
@@ -27,29 +23,36 @@ const batchSize = 4
 /** Beyond this many unacknowledged requests for one lease, a member is sent only releases. */
 const maxWaiting = 4
 
+const utf8 = new TextEncoder()
+
 const isRepeated = (entry: Entry): boolean => entry._tag === "Ask" && entry.wish !== "release"
 
 export class Mail {
   readonly #self: Run
-  readonly #link: Link
+  readonly #post: Post
   readonly #handlers: Handlers
   readonly #outgoing = new Map<MemberId, Array<Entry>>()
   /** By member and lease. */
   readonly #waiting = new Map<string, number>()
 
-  constructor(self: Run, link: Link, handlers: Handlers) {
+  constructor(self: Run, post: Post, handlers: Handlers) {
     this.#self = self
-    this.#link = link
+    this.#post = post
     this.#handlers = handlers
+
+    post.listen(Note.name, (from, payload) => {
+      for (const entry of Result.getOrElse(Note.decode(payload), () => [])) handlers.receive(from, entry)
+      this.flush()
+    })
   }
 
-  /** An entry for this member arrives at once. The others wait for `take`. */
+  /** An entry for this member arrives at once. The others wait for `flush`. */
   post(to: MemberId, entry: Entry): void {
     if (to === this.#self.id) return this.#handlers.receive(this.#self, entry)
     if (isRepeated(entry) && (this.#waiting.get(`${entry.election} ${to}`) ?? 0) >= maxWaiting) return
 
     this.#count(to, [entry], 1)
-    this.#outgoing.set(to, [...this.#outgoing.get(to) ?? [], entry])
+    this.#outgoing.getOrInsert(to, []).push(entry)
   }
 
   #count(to: MemberId, entries: ReadonlyArray<Entry>, change: number): void {
@@ -61,33 +64,26 @@ export class Mail {
     }
   }
 
-  /** A candidate repeats its requests, and a lease expires without its release, so a failure needs no handling. */
-  #send(to: MemberId, all: ReadonlyArray<Entry>, size: number): Effect.Effect<void> {
-    const sendOne = (entries: ReadonlyArray<Entry>): Effect.Effect<void> =>
-      Effect.matchEffect(this.#link.send(to, Note, { bootId: this.#self.bootId, entries }), {
-        onSuccess: () => Effect.sync(() => this.#handlers.onDelivered(to, entries.filter(isRepeated))),
-        onFailure: ({ _tag }) => _tag === "MessageTooLarge" && size > 1 ? this.#send(to, entries, 1) : Effect.void
+  /** Calls `onSettled` once each of these messages has been acknowledged or has failed. A candidate repeats its requests,
+   * and a lease expires without its release, so a failure needs no handling. */
+  flush(onSettled: () => void = constVoid): void {
+    let unsettled = 1
+    const settle = (): void => {
+      if (--unsettled === 0) onSettled()
+    }
+    const send = (to: MemberId, entries: ReadonlyArray<Entry>): void => {
+      unsettled++
+      this.#post.send(to, Note.name, utf8.encode(JSON.stringify(entries)), (failure) => {
+        const isSplit = failure === "oversized" && entries.length > 1
+        if (isSplit) entries.forEach((entry) => send(to, [entry]))
+        else this.#count(to, entries, -1)
+        if (failure === undefined) this.#handlers.onDelivered(to, entries.filter(isRepeated))
+        settle()
       })
-    return Effect.forEach(Arr.chunksOf(all, size), sendOne, { concurrency: "unbounded", discard: true })
-  }
+    }
 
-  /** Returns the deliveries to start. */
-  take(): ReadonlyArray<Effect.Effect<void>> {
-    const deliveries = [...this.#outgoing].map(([to, entries]) =>
-      Effect.ensuring(this.#send(to, entries, batchSize), Effect.sync(() => this.#count(to, entries, -1)))
-    )
+    for (const [to, entries] of this.#outgoing) for (const batch of Arr.chunksOf(entries, batchSize)) send(to, batch)
     this.#outgoing.clear()
-    return deliveries
+    settle()
   }
-
-  /** Subscribes again if it falls behind. */
-  readonly read: Effect.Effect<void> = Effect.eventually(
-    Effect.suspend(() =>
-      Stream.runForEach(
-        this.#link.messages(Note),
-        ({ origin, value: { bootId, entries } }) =>
-          Effect.sync(() => entries.forEach((entry) => this.#handlers.receive({ id: origin, bootId }, entry)))
-      )
-    )
-  )
 }

@@ -7,6 +7,7 @@ import { Known } from "./Electorate.ts"
 const common = { election: Schema.Finite, known: Known }
 const vote = { ...common, candidate: Schema.Finite, at: Schema.Finite, fence: Schema.Finite }
 
+/** Entries are plain JSON, so they are sent without encoding. */
 export const Entry = Schema.Union([
   Schema.TaggedStruct("Ask", { ...vote, wish: Schema.Literals(["look", "hold", "release"]) }),
   Schema.TaggedStruct("Answer", { ...vote, granted: Schema.Boolean, left: Schema.Finite }),
@@ -15,9 +16,13 @@ export const Entry = Schema.Union([
 ])
 export type Entry = typeof Entry.Type
 
-export const Note = Broadcast.define({
-  name: "shoal/lease",
-  schema: Schema.Struct({ bootId: Schema.Finite, entries: Schema.Array(Entry) })
+export const Note = Broadcast.define({ name: "shoal/lease", schema: Schema.Array(Entry) })
+
+/** The boot IDs of voters that gossip no longer lists, and that an operator has forgotten. */
+export const Forgotten = Broadcast.define({
+  name: "shoal/lease/forgotten",
+  schema: Schema.Array(Schema.Finite),
+  urgent: true
 })
 
 export const AcceptLoss = Broadcast.define({ name: "shoal/lease/accept-loss", schema: Schema.Null, urgent: true })

@@ -3,7 +3,7 @@
  * Invariants: L1 (two leaders never run at once). */
 import * as Majority from "../../swim/Majority.ts"
 import type { Member, MemberId } from "../../swim/Member.ts"
-import type { Census, Fate } from "./Census.ts"
+import { type Census, isGone } from "./Census.ts"
 import * as Electorate from "./Electorate.ts"
 
 export interface Situation {
@@ -19,8 +19,6 @@ export interface Situation {
 }
 
 type IsPresent = (member: MemberId) => boolean
-
-const isGone = ({ _tag }: Fate): boolean => _tag === "left" || _tag === "replaced"
 
 /** Without an electorate, the elders decide. Every running one must answer, because it may know of an electorate. */
 const founds = ({ elders, mayFound }: Situation, isPresent: IsPresent): boolean => {

@@ -46,6 +46,8 @@ interface Lease {
   readonly at: number
   readonly until: number
   readonly fence: number
+  /** The candidate that chose `fence`, if this voter knows. */
+  readonly issuer: number | undefined
 }
 
 export interface Voter {
@@ -98,7 +100,12 @@ export const judge = (
   if (now < self.silentUntil) return { ...answer, left: self.silentUntil - now }
   if (wish === "look") return answer
   if (known === undefined && !hasRoom(self, now)) return undefined
-  const lease = { candidate, holder: from, at: ask.at, until: now + self.lease, fence: Math.max(fence, ask.fence) }
+
+  const issuer = ask.fence > fence ? candidate : known?.issuer
+  // A successor chooses its token before it has heard the voters, and must not share one with an earlier term.
+  const isTaken = ask.fence === fence && issuer !== undefined && issuer !== candidate
+  const highest = isTaken ? fence + 1 : Math.max(fence, ask.fence)
+  const lease = { candidate, holder: from, at: ask.at, until: now + self.lease, fence: highest, issuer }
   self.leases.set(election, lease)
   return { ...answer, granted: true, fence: lease.fence }
 }

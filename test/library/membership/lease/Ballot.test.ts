@@ -36,6 +36,28 @@ describe("Ballot", () => {
     assert.deepStrictEqual([step(1), step(2), step(3)], [undefined, "hold", undefined])
   })
 
+  it("leads one round trip after a release, unless a voter knows a later term", () => {
+    const voters = ["a", "b", "c"].map((name) => Member.id(name))
+    const succeed = (laterBy: number) => {
+      const ballot = Ballot.make({ candidate: 7, voters, lease: 3000, now: 0, wall: 0 })
+      const step = () => Ballot.step(ballot, { now: 0, wall: 0, older: 0 })
+      Ballot.succeed(ballot, { fence: 1, wall: 0 })
+      assert.deepStrictEqual([step(), ballot.state], ["hold", "asks"])
+
+      // These refusals were sent before the release.
+      const refusal = { candidate: 7, at: 0, granted: false, fence: 1, left: 2000 }
+      for (const voter of voters) Ballot.recordVote(ballot, voter, refusal)
+      step()
+
+      const grant = { candidate: 7, at: ballot.time, granted: true, fence: ballot.fence + laterBy, left: 0 }
+      for (const voter of voters.slice(1)) Ballot.recordVote(ballot, voter, grant)
+      step()
+      return { state: ballot.state, isHigher: ballot.fence > grant.fence }
+    }
+    assert.deepStrictEqual(succeed(0), { state: "leads", isHigher: false })
+    assert.deepStrictEqual(succeed(1), { state: "asks", isHigher: true })
+  })
+
   it("keeps its distance from an older candidate when the leader's failure moves their turns up", () => {
     const voters = ["a", "b", "c"].map((name) => Member.id(name))
     const ballot = Ballot.make({ candidate: 7, voters, lease: 5000, now: 0, wall: 0 })

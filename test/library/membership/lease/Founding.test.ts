@@ -1,8 +1,9 @@
 import { assert, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Layer from "effect/Layer"
 import * as Scope from "effect/Scope"
 import * as TestClock from "effect/testing/TestClock"
-import { Leader } from "../../../../src/index.ts"
+import { Leader, Roles } from "../../../../src/index.ts"
 import * as TestCluster from "../../../../src/testing/TestCluster.ts"
 
 /** Starts the seed `a` and the member `d`, while the seeds `b` and `c` have ended in the given way. */
@@ -33,4 +34,20 @@ it.effect("does not wait for seeds that refuse connections", () =>
   Effect.gen(function*() {
     const { leadership } = yield* startWithout("kill")
     assert.isDefined((yield* leadership).term)
+  }))
+
+it.effect("names the other seeds while a master has reached none of them", () =>
+  Effect.gen(function*() {
+    const cluster = yield* TestCluster.make({ layer: Layer.provide(Leader.layerNode, Roles.layer), seeds: ["a", "b"] })
+    yield* (yield* cluster.start("b")).kill
+    const a = yield* cluster.start("a")
+
+    const scope = yield* Effect.scope
+    const { current } = yield* a.run(Leader.Leader.use(({ campaign }) => Scope.provide(campaign("job"), scope)))
+    yield* TestClock.adjust("10 seconds")
+    assert.match((yield* a.run(current)).vacancy?.message ?? "", /waiting for the seeds 10\.\S+, which/)
+
+    yield* cluster.start("b")
+    yield* TestClock.adjust("10 seconds")
+    assert.isUndefined((yield* a.run(current)).vacancy)
   }))

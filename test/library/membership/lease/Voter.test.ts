@@ -28,3 +28,11 @@ it("renews no lease that has expired, was released or belongs to another candida
   Voter.judge(voter, { ...request, at: 600, wish: "release" }, { from, now: 600 })
   assert.isFalse(Voter.renew(voter, { ...request, at: 600 }, 601))
 })
+
+it("records a token only for the candidate that chose it first", () => {
+  const voter = granted()
+  const hold = (candidate: number, fence: number, now: number) =>
+    Voter.judge(voter, { ...request, candidate, fence, at: now, wish: "hold" }, { from, now })?.fence
+  // The first candidate's token survives a rival that has none, and then a rival guesses it.
+  assert.deepStrictEqual([hold(8, 0, 3000), hold(7, 5, 6000), hold(9, 5, 9000)], [5, 5, 6])
+})
