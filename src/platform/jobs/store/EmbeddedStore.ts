@@ -65,7 +65,7 @@ const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repai
   })
   const change = (action: "retry" | "cancel") =>
     Effect.fnUntraced(function*(id: string) {
-      const record = yield* lookup.find(id, false)
+      const record = yield* lookup.findOrRuleOut(id, false)
       return record === undefined ? Option.none() : Option.fromNullOr(yield* lookup.change(record, action))
     })
   /** The peers of a broken node report its jobs. */
@@ -75,7 +75,7 @@ const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repai
     retry: change("retry"),
     cancel: change("cancel"),
     get: (id) =>
-      Effect.map(lookup.find(id, true), (found) =>
+      Effect.map(lookup.findOrRuleOut(id, true), (found) =>
         Option.map(Option.fromUndefinedOr(found), (record) => ({
           ...JobRecord.toJob(record),
           element: record.element === undefined ? undefined : StoreRules.decode(record.element)
@@ -163,7 +163,7 @@ export const make = Effect.fnUntraced(function*(
     claims.wake(queue)
     announce(queue)
   }
-  const parts = { disk, health, peers, ready, roster, onWaiting, ...yield* Mandate.make(peers) }
+  const parts = { disk, health, peers, ready, roster, unheard, onWaiting, ...yield* Mandate.make(peers) }
   const replicator = yield* Replicator.make({ ...parts, onDamage })
   const repair = Repair.make({ ...parts, replicator, damaged, stalls: yield* Stalls.make })
   const claims = yield* Claims.make({ ...parts, replicator })

@@ -19,6 +19,8 @@ export interface Options {
   readonly replicator: Replicator
   readonly repair: Repair
   readonly health: DiskHealth
+  /** See `Trust`. */
+  readonly unheard: ReadonlySet<string>
   readonly onWaiting: (queue: string) => void
 }
 
@@ -27,7 +29,7 @@ export const newest = (records: ReadonlyArray<Record | undefined>): Record | und
   records.filter((record) => record !== undefined)
     .sort((a, b) => Number(JobRecord.isHeld(b)) - Number(JobRecord.isHeld(a)) || JobRecord.compare(a, b)).at(-1)
 
-export const make = ({ disk, health, onWaiting, peers, repair, replicator, roster }: Options) => {
+export const make = ({ disk, health, onWaiting, peers, repair, replicator, roster, unheard }: Options) => {
   const { self } = roster
 
   /** Queries all other nodes. Fails if too many nodes do not respond, because all copies of a job could then be on
@@ -50,6 +52,17 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
     const answers = yield* askAll((_) => _.JobFind({ ids: [id], withElement }))
     const own = roster.condition === "broken" ? undefined : yield* disk.run("find", { id, withElement })
     return newest([own, ...answers.map(([found]) => found?.record)])
+  })
+
+  /** Like `find`, but fails if the job may exist out of reach, because a caller takes its absence to mean that it will not
+   * run. The last node of a cluster to stop has every job, and so may the other side of a partition. */
+  const findOrRuleOut = Effect.fnUntraced(function*(id: string, withElement: boolean) {
+    const record = yield* find(id, withElement)
+    if (record !== undefined) return record
+
+    const mayBeHidden = unheard.size > 0 || ((yield* peers.hasAbsent) && !(yield* peers.hasLease))
+    if (!mayBeHidden) return undefined
+    return yield* unavailable("the job may be stored on nodes that are out of reach; run `shoal doctor` and try again")
   })
 
   const serveChange: Handlers["JobChange"] = Effect.fnUntraced(function*({ action, id }) {
@@ -80,7 +93,7 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
       ? Effect.map(change(record, "none"), (secured) => secured === null ? undefined : { duplicate: true })
       : Effect.succeed({ duplicate: true })
 
-  return { acknowledge, askAll, change, find, serveChange }
+  return { acknowledge, askAll, change, find, findOrRuleOut, serveChange }
 }
 
 export type Lookup = ReturnType<typeof make>

@@ -166,6 +166,27 @@ describe("EmbeddedStore in a cluster", () => {
     assert.isTrue(isUnconfirmed("b"))
   })
 
+  it("does not report a job as unknown on a minority that has no copy of it", () => {
+    const cluster = start(5)
+    cluster.run("n1", (store) => store.enqueue(job("a", hour)))
+    const alone = ["n2", "n3", "n4", "n5"].find((id) => !cluster.holdersOf("a").includes(id)) ?? ""
+    cluster.isolate([alone])
+    cluster.world.runFor(30_000)
+
+    assert.include(cluster.run(alone, (store) => Effect.flip(store.get("a"))).message, "out of reach")
+    assert.include(cluster.run(alone, (store) => Effect.flip(store.cancel("a"))).message, "out of reach")
+    assert.isTrue(Option.isNone(cluster.run("n1", (store) => store.cancel("other"))))
+  })
+
+  it("does not report a job as unknown until a node has heard of its former peers", () => {
+    const unheard = new Set(["n3"])
+    const cluster = start(2, { unheard })
+    assert.include(cluster.run("n1", (store) => Effect.flip(store.cancel("a"))).message, "out of reach")
+
+    unheard.clear()
+    assert.isTrue(Option.isNone(cluster.run("n1", (store) => store.cancel("a"))))
+  })
+
   it("refuses jobs while the queue is full", () => {
     const cluster = start(1, { maxPending: 1 })
     cluster.run("n1", (store) => store.enqueue(job("a", hour)))

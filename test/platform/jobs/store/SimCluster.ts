@@ -46,6 +46,8 @@ export interface Options {
   readonly runMs?: number
   /** A node whose messages take another 100 ms. */
   readonly far?: string
+  /** The nodes that every node knew before a restart, and has not heard of since. */
+  readonly unheard?: ReadonlySet<string>
   /** Replaces each node's table, to inject faults. */
   readonly wrap?: (table: JobTable.JobTable, id: string) => JobTable.JobTable
 }
@@ -186,7 +188,7 @@ export class SimCluster {
     this.nodes.set(id, node)
     this.#offline.delete(id)
     const open = EmbeddedStore.make({ disk: this.#diskOf(node), peers: this.#peersOf(node) }).pipe(
-      Effect.provideService(Trust, alwaysCurrent)
+      Effect.provideService(Trust, { ...alwaysCurrent, unheard: this.#options.unheard ?? new Set() })
     )
     this.#fork(node, Scope.provide(open, Scope.makeUnsafe())).addObserver((exit) => {
       if (Exit.isFailure(exit)) throw new Error(String(exit.cause))
