@@ -273,13 +273,15 @@ const make = Effect.fnUntraced(function*(
     })
   const self = () => copy({ ...Swim.self(swim), meta: announced }) // `SetMeta` may still be queued
   const link = linkOf(shell, self)
+  const isReady = (): boolean => Deferred.isDoneUnsafe(signals.ready)
   const leases = yield* Lease.make({
     ...link,
+    isReady,
     listMembers: () => listMembers(shell, self),
     // A saved member list replaces the seeds, which may be long gone.
-    awaitedSeeds: (isReady) => {
+    awaitedSeeds: () => {
       if (config.restore !== undefined) return []
-      return (isReady ? SeedMajority.awaited(swim) : SeedMajority.others(swim)).map(Transport.formatAddress)
+      return (isReady() ? SeedMajority.awaited(swim) : SeedMajority.others(swim)).map(Transport.formatAddress)
     },
     send: (to, kind, payload, onOutcome) =>
       shell.messages.track((token) => shell.offer({ _tag: "Send", to, token, kind, payload }), onOutcome),

@@ -10,6 +10,7 @@ it.each(
     ["deposed", 3],
     ["outdated", 3],
     ["reborn", 5],
+    ["reunited", 5],
     ["divided", 5],
     ["estranged", 3],
     ["deaf", 3],

@@ -197,6 +197,17 @@ const play = Effect.fnUntraced(function*({ only, onTime, previous, seed, size: g
       for (const name of side) yield* start(name)
       yield* wait(14_000)
     }),
+    /** A seed restarts where it finds no member, and the first one that it meets is another seed that has just restarted. */
+    reunited: Effect.fnUntraced(function*() {
+      if (size < 5) return
+      yield* Effect.all([end("vanish", "m1"), wait(6000), split(["m2"]), wait(14_000)])
+      yield* Effect.all([end("kill", "m2"), start("m2"), wait(4000 + 1000 * random()), mend])
+
+      const slow = membersOf(names.slice(2))
+      for (const member of slow) yield* member.pause
+      yield* Effect.andThen(start("m1"), wait(500))
+      for (const member of slow) yield* member.resume
+    }),
     /** The oldest members have most of a state's voters, and on five or six members, the others have most of a leader's. */
     divided: () => Effect.andThen(split(names.slice(0, 2)), wait(20_000)),
     /** A deposed master stops with writes that were never confirmed, and reaches everyone but its successor. */

@@ -81,6 +81,11 @@ export const all: ReadonlyArray<Mutant> = [
     "return isLeased &&",
     "return false &&"
   ]),
+  mutant("founds-on-first-contact", "reunited", 5, "once", [
+    "membership/lease/Lease",
+    "metAt + introductionMs",
+    "metAt"
+  ]),
   mutant("founds-without-seeds", "reborn", 5, "alone", ["swim/SeedMajority", "return isEnough ?", "return true ?"]),
   jobMutant("schedule-without-lease", "partition", "schedule", [
     "schedule/ScheduleRunner",

@@ -33,9 +33,10 @@ export interface Host extends Post, Datagrams, Pick<MessageSender, "broadcast"> 
   readonly listMembers: () => ReadonlyArray<Member>
   readonly changes: Stream.Stream<Change>
   readonly ready: Effect.Effect<void>
+  readonly isReady: () => boolean
   readonly messages: <A>(kind: Broadcast.Broadcast<A>) => Stream.Stream<Broadcast.Message<A>, Broadcast.SlowReader>
   /** The seeds that keep this member from founding a lease: all of them until it is ready. See `SeedMajority`. */
-  readonly awaitedSeeds: (isReady: boolean) => ReadonlyArray<string>
+  readonly awaitedSeeds: () => ReadonlyArray<string>
 }
 
 /** This member's side of one lease. */
@@ -74,6 +75,8 @@ export const of = ({ leases }: { readonly leases?: Service | undefined }): Effec
 
 /** A seed that has restarted is found within this time. */
 const foundingMs = 3000
+/** The seed that ends a member's wait may have restarted too. It passes on the members that it finds within this time. */
+const introductionMs = 1000
 /** How long a member that leaves waits for its work to stop, and then for the others to hear of it. */
 const stopMs = 750
 const farewellMs = 250
@@ -130,21 +133,24 @@ export const make = Effect.fnUntraced(function*(link: Host): Effect.fn.Return<Se
   const leases: Leases = new Leases({ id, bootId }, { clock, mail, renewals, wake, later })
   const alarm = Alarm.make({ clock, scope, ring: wake })
   let isCensusStale = true
-  /** While `ready`, `leases.mayFound` alone says whether the founding delay is over. */
-  let founding: "joining" | "awaitsSeeds" | "ready" = "joining"
-
+  let isOldEnough = false
+  let isWaitingForCluster = false
+  /** When the wait for the cluster was last seen to end. */
+  let metAt = -Infinity
   /** Open while no term is waiting for its work to stop. */
   const released = Latch.makeUnsafe(true)
 
+  const reviewFounding = (): void => {
+    const now = monotonicMillis(clock)
+    if (isWaitingForCluster) metAt = now
+    // A member that has heard of any voters has met the cluster, even if most of its seeds are gone.
+    leases.awaitedSeeds = leases.knowsVoters ? [] : link.awaitedSeeds()
+    isWaitingForCluster = !link.isReady() || leases.awaitedSeeds.length > 0
+    leases.mayFound = isOldEnough && !isWaitingForCluster && now >= metAt + introductionMs
+    isCensusStale = true
+  }
   const observe = (): void => {
-    if (founding === "joining") leases.awaitedSeeds = link.awaitedSeeds(false)
-    if (founding === "awaitsSeeds") {
-      // A member that has heard of any voters has met the cluster, even if most of its seeds are gone.
-      leases.awaitedSeeds = leases.knowsVoters ? [] : link.awaitedSeeds(true)
-      leases.mayFound = leases.awaitedSeeds.length === 0
-      if (leases.mayFound) founding = "ready"
-      isCensusStale = true
-    }
+    if (!leases.mayFound) reviewFounding()
     if (isCensusStale && [...leases.slots].some(({ isWanted }) => isWanted)) {
       isCensusStale = false
       leases.census = new Census(link.listMembers(), leases.forgotten)
@@ -184,14 +190,14 @@ export const make = Effect.fnUntraced(function*(link: Host): Effect.fn.Return<Se
     })
     const allowFounding = Effect.gen(function*() {
       yield* link.ready
-      founding = "ready"
-      leases.awaitedSeeds = []
-
       const leftMs = startedAt + foundingMs - monotonicMillis(clock)
       if (yield* Grace.MayHaveRestarted) {
         if (leftMs > 0) yield* Grace.sleep(leftMs)
-        founding = "awaitsSeeds"
-      } else leases.mayFound = true
+        isOldEnough = true
+      } else {
+        leases.awaitedSeeds = []
+        leases.mayFound = true
+      }
       wake()
     })
     const changes = Stream.filter(link.changes, ({ _tag }) => _tag !== "ItemChanged")
