@@ -5,6 +5,7 @@
 import type * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Layer from "effect/Layer"
+import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import * as Bounded from "../../os/Bounded.ts"
@@ -219,17 +220,23 @@ const handover = (
     })
   )
 
-const retire = (actor: Actor, { retire }: Handover.Handover["Service"]): Effect.Effect<void> =>
-  retire.pipe(
-    // Shutdown is uninterruptible, so the timeout would have no effect without this.
-    Effect.interruptible,
-    Effect.timeoutOrElse({
-      duration: actor.tiers.retireMs,
-      orElse: () =>
-        Effect.logWarning("timed out handing over the master role; the remaining members will elect a master")
-    }),
-    (handOver) => Effect.andThen(actor.post({ _tag: "Retiring" }), HandoverParts.retire(actor.parts, handOver))
-  )
+const retire = Effect.fnUntraced(function*(actor: Actor, own: Handover.Handover["Service"]): Effect.fn.Return<void> {
+  // Shutdown is uninterruptible, so the timeout would have no effect without this.
+  const handOver = Effect.timeoutOption(Effect.interruptible(own.retire), actor.tiers.retireMs)
+  const attempt = Effect.andThen(HandoverParts.prepare(actor.parts), Effect.map(handOver, Option.isSome))
+  // The successor that had the state began to stop just after this member, so another one had to load it against the clock.
+  const hasLostSuccessor = (): boolean => {
+    const leaver = actor.peek(({ handover }) => handover.leaver)
+    return leaver !== undefined && actor.parts.values().some(({ state }) => state?.isPrepared(leaver))
+  }
+
+  yield* actor.post({ _tag: "Retiring" })
+  const isInTime = (yield* attempt) || (hasLostSuccessor() && (yield* attempt))
+  if (!isInTime) {
+    yield* Effect.logWarning("timed out handing over the master role; the remaining members will elect a master")
+  }
+  yield* HandoverParts.retire(actor.parts)
+})
 
 const admit = (actor: Actor, reign: Reign.Reign): Effect.Effect<void, LowerReign | Malformed> =>
   Effect.gen(function*() {
