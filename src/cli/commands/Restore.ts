@@ -1,6 +1,7 @@
 /** `shoal restore FILE [NAME...]`: verifies the backups, asks the cluster what would change, prints that plan, and only
  * then carries it out. Repeating the command is safe. */
 import * as Effect from "effect/Effect"
+import * as KvNames from "../../contract/protocol/KvNames.ts"
 import { pluralize } from "../../os/text/Phrase.ts"
 import { problemsOf, warningsOf } from "../../platform/api/BackupSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
@@ -34,12 +35,18 @@ const actions = [
   ["namespaces", "overwritten", "add and replace the keys of"]
 ] as const
 
+/** A database is restored whole. */
+const databaseActions: Readonly<Record<string, string>> = {
+  restored: "restore, unless it has rows, the database",
+  overwritten: "replace every row of the database"
+}
+
 const renderPlan = ({ sources }: Job, plan: Results): string =>
   sources.map((source) => {
     const steps = actions.flatMap(([kind, outcome, action]) => {
-      const names = plan[kind].filter((row) => row.outcome === outcome && source[kind].has(row.name))
-        .map(RestoreKeys.labelOf)
-      return names.length === 0 ? [] : `  ${action} ${BackupFile.list(names)}\n`
+      const rows = plan[kind].filter((row) => row.outcome === outcome && source[kind].has(row.name))
+      const byAction = Map.groupBy(rows, ({ name }) => (KvNames.isDatabase(name) && databaseActions[outcome]) || action)
+      return [...byAction].map(([text, each]) => `  ${text} ${BackupFile.list(each.map(RestoreKeys.labelOf))}\n`)
     })
     const takenAt = BackupFile.formatTime(Date.parse(source.inventory.createdAt))
     return `from ${source.path}, taken at ${takenAt}:\n${steps.join("") || "  change no function or volume\n"}`
@@ -157,7 +164,12 @@ const conclude = Effect.fnUntraced(function*(
   const changed = pluralize(functions.filter(RestoreSteps.isWritten).length, "function") +
     (namespaces.length === 0
       ? ""
-      : ` and ${pluralize(namespaces.filter(RestoreSteps.isWritten).length, "namespace")}`)
+      : ` and ${
+        pluralize(
+          namespaces.filter((row) => RestoreSteps.isWritten(row) && !RestoreKeys.isKeptWhole(row)).length,
+          "namespace"
+        )
+      }`)
   const older = backups.length > 1 ? ` and ${pluralize(backups.length - 1, "earlier backup")}` : ""
   const summary = `${dryRun ? "would restore" : "restored"} ${changed} from the backup created at ${createdAt}${older}`
   yield* Inspect.report(flags, result, summary)

@@ -73,13 +73,17 @@ const measure = (file: string, maxBytes = Infinity): Effect.Effect<number, Comma
     let bytes = 0
     let tail = ""
     let isUnfinished = false
+    const endings = new Set<string>()
     for (const chunk of TextFile.readChunks(file)) {
       if (bytes === 0) isUnfinished = chunk.startsWith(WorkerdLink.startOfExport)
       bytes += Buffer.byteLength(chunk)
       if (bytes > maxBytes) return bytes
       isUnfinished &&= !(tail + chunk).includes(WorkerdLink.endOfExport)
+      for (const ending of "\r\n") if (chunk.includes(ending)) endings.add(ending)
       tail = chunk.slice(-tailLength)
     }
+    // SQLite would take everything after the first `--` for a comment.
+    if (endings.has("\r") && !endings.has("\n")) throw new Error("its lines end with CR alone: save it with LF or CRLF")
     if (isUnfinished) throw new Error(`it is truncated, because it lacks the line "${WorkerdLink.endOfExport}"`)
     return bytes
   })

@@ -188,9 +188,13 @@ export const progressOf = (plan: Results, done: Results): string => {
 export const labelOf = ({ name, target = name }: { readonly name: string; readonly target?: string }): string =>
   name === target ? name : `${name} as ${target}`
 
+/** Whether a database was left alone, because it has rows. */
+export const isKeptWhole = ({ kept = 0, name }: Pick<Row, "kept" | "name">): boolean =>
+  KvNames.isDatabase(name) && kept > 0
+
 const describe = (name: string, outcome: string, counts: KvUpload.Counts): string => {
   if (!KvNames.isDatabase(name)) return `${outcome}: ${KvUpload.describe(counts, "--overwrite-keys")}`
-  return counts.kept === 0 ? outcome : "not restored: the database has rows (see --overwrite-keys)"
+  return isKeptWhole({ name, ...counts }) ? "not restored: the database has rows (see --overwrite-keys)" : outcome
 }
 
 export const toCells = ({ expired = 0, kept = 0, keys, outcome, written, ...names }: Row): ReadonlyArray<string> => [

@@ -93,7 +93,8 @@ export const isSqlite = (file: string): boolean => {
 /** Copies a database, including what its write-ahead log has. The copy is compact, and needs no other file. */
 export const compact = (from: string, to: string): void => {
   using database = Staging.openFile(from, { readOnly: true })
-  database.exec(`PRAGMA page_size = ${pageBytes}`)
+  // A plain VACUUM would renumber the rows, which a search index may refer to.
+  database.exec(`PRAGMA page_size = ${pageBytes}; PRAGMA auto_vacuum = NONE`)
   database.prepare("VACUUM INTO ?").run(to)
 }
 

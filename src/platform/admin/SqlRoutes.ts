@@ -10,7 +10,7 @@ import type * as SqlSchemas from "../api/SqlSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
-import { readPlans, send, toBody } from "../deploy/SqlDeploy.ts"
+import { listFilled, readPlans, send, toBody } from "../deploy/SqlDeploy.ts"
 
 const namespaceOf = Effect.fnUntraced(function*(query: Query<"namespace">) {
   const name = query.get("namespace") ?? ""
@@ -44,8 +44,18 @@ const findPlans = Effect.fnUntraced(function*(namespace: string, choices: Plans.
   return found.flatMap((plans) => Object.values(Plans.choose(plans, choices)))
 })
 
+/** A mistyped name must not create a database. */
+const checkExists = Effect.fnUntraced(function*(namespace: string) {
+  const catalog = yield* Catalog
+  yield* catalog.refresh
+  const live = (yield* catalog.list).flatMap((record) => CatalogState.liveOf(record) ?? [])
+  if (live.some((each) => KvNames.namespacesOf(each).includes(namespace)) || (yield* listFilled).has(namespace)) return
+  return yield* AdminError.badRequest(`${namespace} has no data, and no live version uses it`)
+})
+
 export const query = Effect.fnUntraced(function*({ payload, query }: RouteRequest<"sql.query">) {
   const namespace = yield* namespaceOf(query)
+  yield* checkExists(namespace)
   const body = yield* checkSize(toBody(payload.statements.map((sql) => [sql])))
   const results = yield* send<ReadonlyArray<SqlLink.Rows>>({ namespace, kind: "command", body })
   return { results: results.map(({ changes, columns, rows }) => ({ columns, rows, changes })) }

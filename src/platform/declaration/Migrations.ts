@@ -39,7 +39,7 @@ const readOne = (directory: string, name: string): SqlLink.Migration => {
     if (text === undefined) throw new Error("it is not UTF-8 text")
     if (downSection.test(text)) throw new Error("it has a section that undoes it, which would run too. Remove that")
     // Git may have changed the line endings, also inside a string.
-    return { name, statements: Script.splitClosed(text.replaceAll("\r\n", "\n")) }
+    return { name, statements: Script.splitClosed(text.replace(/\r\n?/g, "\n")) }
   } catch (cause) {
     throw new Error(`cannot read the migration ${file}: ${SystemError.messageOf(cause)}`, { cause })
   }

@@ -91,36 +91,53 @@ const checkMoveToWorkerd = Effect.fnUntraced(function*(name: string) {
   )
 })
 
-/** Rejects a database that workerd could not use, or that would start empty while a volume has the function's D1 data. */
+/** Returns the namespaces that have data. */
+export const listFilled: Effect.Effect<ReadonlySet<string>, AdminError.AdminError, Kv> = Kv.use(({ namespaces }) =>
+  Effect.mapBoth(namespaces, {
+    onFailure: ({ message }) => AdminError.unavailable(message),
+    onSuccess: (all) => new Set(all.filter(({ keys }) => keys > 0).map(({ namespace }) => namespace))
+  })
+)
+
+const describeRename = (name: string, from: string, [binding, to]: readonly [string, string]): string => {
+  const value = from.includes("/") ? KvNames.toFormer(from) : from
+  return `the empty database ${to} would take the place of ${from}. To keep using that, set ` +
+    `"sql": { "${binding}": "${value.replace("sql.", "")}" }. To move its data, run \`shoal stop ${name}\`, ` +
+    `\`shoal sql export ${from} data.db\` and \`shoal sql import ${to} data.db\`, deploy, and run \`shoal start ${name}\``
+}
+
+const describeVolume = (name: string, [binding, namespace]: readonly [string, string]): string =>
+  `${namespace} would start empty, and leave the D1 data in the volume of ${name} behind. To move it, run ` +
+  `\`shoal stop ${name}\`, \`shoal sql export ${name} data.sql --database ${binding}\` and ` +
+  `\`shoal sql import ${namespace} data.sql\`, deploy with --detach-volume ${WorkerdLink.dataPath}, and run ` +
+  `\`shoal start ${name}\``
+
+/** Rejects a database that workerd could not use, or that would start empty in the place of one that has data. */
 export const validate = Effect.fnUntraced(function*(
-  request: Omit<Deployment, "bundle"> & { readonly startEmpty?: boolean }
+  request: Omit<Deployment, "bundle"> & { readonly startEmpty?: boolean; readonly owner?: object | undefined }
 ) {
-  const { name, options } = request
+  const { name, options, owner, startEmpty = false } = request
   const databases = KvNames.databasesOf(request)
-  if (options?.workerd !== undefined && request.startEmpty !== true) yield* checkMoveToWorkerd(name)
-  if (databases.length === 0) return
-  if (options?.workerd !== undefined) {
+  if (options?.workerd !== undefined && !startEmpty) yield* checkMoveToWorkerd(name)
+  if (databases.length > 0 && options?.workerd !== undefined) {
     return yield* AdminError.badRequest(
       `a Worker on workerd declares its databases to Wrangler: remove "sql" or "workerd"`
     )
   }
-
-  const volume = yield* VolumePeers.find(name)
-  if (volume?.paths.includes(WorkerdLink.dataPath) !== true || request.startEmpty === true) return
+  if (databases.length === 0 || startEmpty) return
 
   const live = yield* DeployEnvironment.findPrevious({ name })
-  const known = new Set([
-    ...live === undefined ? [] : KvNames.namespacesOf(live),
-    ...(yield* Effect.mapError((yield* Kv).namespaces, ({ message }) => AdminError.unavailable(message)))
-      .filter(({ keys }) => keys > 0).map(({ namespace }) => namespace)
-  ])
-  const [binding, namespace] = databases.find(([, each]) => !known.has(each)) ?? []
-  if (namespace === undefined) return
-  return yield* AdminError.of(
-    "data-left-behind",
-    `${namespace} would start empty, and leave the D1 data in the volume of ${name} behind. To move it, run ` +
-      `\`shoal stop ${name}\`, \`shoal sql export ${name} data.sql --database ${binding}\` and ` +
-      `\`shoal sql import ${namespace} data.sql\`, deploy with --detach-volume ${WorkerdLink.dataPath}, and run ` +
-      `\`shoal start ${name}\`. To go on without it, add --start-empty`
-  )
+  const before = live === undefined ? [] : KvNames.databasesOf(live).map(([, namespace]) => namespace)
+  const added = databases.filter(([, namespace]) => !before.includes(namespace))
+  // A project's deploy checks the renames of all its functions together.
+  const dropped = owner === undefined ? before.filter((each) => !databases.some(([, kept]) => kept === each)) : []
+  const hasVolume = added.length > 0 && (yield* VolumePeers.find(name))?.paths.includes(WorkerdLink.dataPath) === true
+  if (!hasVolume && (added.length === 0 || dropped.length === 0)) return
+
+  const filled = yield* listFilled
+  const empty = added.find(([, namespace]) => !filled.has(namespace))
+  const former = dropped.find((namespace) => filled.has(namespace))
+  if (empty === undefined || (former === undefined && !hasVolume)) return
+  const problem = former === undefined ? describeVolume(name, empty) : describeRename(name, former, empty)
+  return yield* AdminError.of("data-left-behind", `${problem}. To go on without the data, add --start-empty`)
 })

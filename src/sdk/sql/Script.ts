@@ -5,8 +5,6 @@ const maxStatementLength = 16 * 2 ** 20
 
 const closers: Readonly<Record<string, string>> = { "'": "'", "\"": "\"", "`": "`", "[": "]", "--": "\n", "/*": "*/" }
 
-const bareReturns = "the SQL has lines that end with CR alone: save it with LF or CRLF"
-
 /** Each script runs in one transaction already, and D1 rejects these statements. */
 const isTransaction = (words: string): boolean => /^(?:BEGIN|COMMIT|END)\b/i.test(words)
 
@@ -26,8 +24,6 @@ const scan = (text: string, onTransaction?: (isOpen: boolean) => void) => {
     if (closer !== undefined) {
       const end = text.indexOf(closer, token.lastIndex)
       if (end === -1) break
-      // SQLite would take the rest of such a file for the comment.
-      if (word === "--" && /\r[^\r]/.test(text.slice(token.lastIndex, end))) throw new Error(bareReturns)
       token.lastIndex = end + closer.length
       if (word.length === 2) continue
     }

@@ -47,10 +47,10 @@ it("finds Drizzle's directory, and one for each database", () => {
     .toEqual({ B: { table: "history", migrations: [{ name: "0_b.sql", statements: ["SELECT 1\n"] }] } })
 })
 
-it("reads a file as Windows saves it", () => {
+it("reads a file with any line endings, and as Windows saves it", () => {
   const text = "CREATE TABLE t (a DEFAULT 'é\n');\n--> statement-breakpoint\nSELECT 1;\n"
   const windows = `\ufeff${text.replaceAll("\n", "\r\n")}`
-  for (const content of [windows, Buffer.from(windows, "utf16le")]) {
+  for (const content of [windows, text.replaceAll("\n", "\r"), Buffer.from(windows, "utf16le")]) {
     expect(read({ "migrations/a.sql": content })).toEqual(read({ "migrations/a.sql": text }))
   }
 })
@@ -58,7 +58,6 @@ it("reads a file as Windows saves it", () => {
 it.each<[string, ...Parameters<typeof read>]>([
   ["it is unclear whether", each("migrations/a.sql"), ["A", "B"]],
   ["it is unclear whether", each("migrations/a.sql", "drizzle/a.sql")],
-  ["end with CR alone", { "migrations/a.sql": "-- Notes\rCREATE TABLE t (a);\r" }],
   ["a NUL character", { "migrations/a.sql": "DELETE FROM t\0 WHERE a;" }],
   ["is not a directory", {}, ["DB"], "db"],
   [`is not under "sql"`, each("db/a.sql"), ["DB"], { OTHER: "db" }],

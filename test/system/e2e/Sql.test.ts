@@ -129,6 +129,28 @@ it("fails only the query that never ends or outgrows its memory", async () => {
   expect(await texts()).toEqual(["n1", "n2", "n3", "after", "timeout", "too-large"])
 })
 
+it("guards the renamed binding of a single function", async () => {
+  const write = (sql: object) => site.write("single", { "function.json": JSON.stringify({ sql }), "index.js": handler })
+  await deploy(write(["DB"]))
+  await site.run("sql", "query", "single", "CREATE TABLE kept (id)")
+  expect(await fail("deploy", write(["MAIN"]))).toContain(`"sql": { "MAIN": "./DB" }`)
+  await deploy(write({ MAIN: "./DB" }))
+  expect(await site.run("sql", "query", "single", "SELECT name FROM sqlite_schema")).toContain("kept")
+  expect(await fail("sql", "query", "single/sql.MAIN", "CREATE TABLE lost (id)")).toContain("no live version uses it")
+})
+
+it("imports a file with its rowids, and refuses a dump that SQLite would misread", async () => {
+  {
+    using file = new DatabaseSync(inFolder("auto.db"))
+    file.exec("PRAGMA auto_vacuum = FULL; CREATE TABLE t (a); INSERT INTO t (rowid, a) VALUES (7, 1)")
+  }
+  await site.run("sql", "import", "sql.auto", inFolder("auto.db"))
+  expect(await site.run("sql", "query", "sql.auto", "SELECT rowid FROM t")).toContain("7")
+
+  Fs.writeFileSync(inFolder("returns.sql"), "-- Tables\rCREATE TABLE t (a);\r")
+  expect(await fail("sql", "import", "sql.auto", inFolder("returns.sql"), "--overwrite")).toContain("CR alone")
+})
+
 it("gives a preview an empty database, guards a renamed binding, and limits a token", async () => {
   const writeShop = (sql: object) =>
     site.write("shop", {

@@ -174,6 +174,8 @@ const regular = [
   sim("lease", "lease --seeds=100", { ...full, ...compute }),
   sim("workflow", "workflow --seeds=100", { ...full, ...compute }),
   sim("plain-workflow", "workflow --api=plain --seeds=50", { ...full, ...compute }),
+  sim("sql", "sql", { ...full, ...compute }),
+  sim("sql:steps", "sql --every-step --seeds=1", { ...full, ...compute }),
   sim("hot-key", "hot-key", { ...full, ...compute }),
 
   project("io", gate),

@@ -43,35 +43,55 @@ export const findFilledTable = (connection: Connection, plans: ReadonlyArray<Sql
   listTables(connection, plans)
     .find((name) => connection.execute([`SELECT 1 FROM ${Script.quoteName(name)} LIMIT 1`]).rows.length > 0)
 
+const describeEdit = (name: string): string =>
+  `the migration ${name} differs from the one that was applied under that name. Put the change in a new file, or ` +
+  `pass --mark-applied ${name} if the database needs no change`
+
 /** Throws unless it is clear which migrations the database lacks. */
 const listSteps = (connection: Connection, plan: SqlLink.Plan): ReadonlyArray<Step> => {
   const { isForced = false, migrations, table } = plan
-  const applied = new Set(read(connection, table, "name").flat())
+  const history = new Map(read(connection, table, "name, rowid").map(([name, at]) => [String(name), Number(at)]))
   const known = new Map(read(connection, digests, "name, digest").map(([name, digest]) => [name, digest]))
-  const names = new Set<unknown>(migrations.map(({ name }) => name))
-  const formerly = new Set(known.entries().filter(([name]) => !names.has(name)).map(([, digest]) => digest))
+  /** The migrations that the database has had, and that no file accounts for. */
+  const gone = new Set(history.keys()).difference(new Set(migrations.map(({ name }) => name)))
   // An empty database needs every migration, even if a script still passes --mark-applied.
   const marked = listTables(connection, [plan]).length === 0 ? 0 : plan.marked ?? 0
 
-  const steps = migrations.flatMap((migration, at): ReadonlyArray<Step> => {
+  const steps: Array<Step> = []
+  const doubts: Array<string> = []
+  let isAnswered = isForced
+  /** When the preceding file was applied. */
+  let appliedAt: number | undefined
+  for (const [at, migration] of migrations.entries()) {
     const { name } = migration
     const digest = digestOf(migration)
-    // A file that was only renamed must not run again.
-    if (!applied.has(name)) return [{ ...migration, isMarked: at < marked || formerly.delete(digest) }]
-    if ((known.get(name) ?? digest) === digest) return []
-    if (at < marked) return [{ ...migration, isMarked: true }]
-    throw new Error(
-      `the migration ${name} differs from the one that was applied under that name. Put the change in a new file, or ` +
-        `pass --mark-applied ${name} if the database needs no change`
-    )
-  })
+    if (history.has(name)) {
+      appliedAt = history.get(name)
+      if ((known.get(name) ?? digest) === digest) continue
+      if (at >= marked) throw new Error(describeEdit(name))
+      steps.push({ ...migration, isMarked: true })
+      continue
+    }
 
-  const isUnrelated = steps.length === migrations.length && !steps.some(({ isMarked }) => isMarked)
-  const doubtful = isUnrelated && !isForced ? steps.find(changesRows) : undefined
-  if (doubtful === undefined || findFilledTable(connection, [plan]) === undefined) return steps
+    // A file that takes the place of a missing one may be that one, renamed and perhaps edited.
+    const replaced = [...gone].filter((each) => (history.get(each) ?? 0) > (appliedAt ?? -Infinity))
+    const twin = [...replaced, ...gone].find((each) => known.get(each) === digest)
+    const isRenamed = twin !== undefined && replaced.includes(twin) && gone.delete(twin)
+    steps.push({ ...migration, isMarked: isRenamed || at < marked })
+    isAnswered ||= at < marked
+    if (isRenamed || !changesRows(migration)) continue
+
+    const former = twin ?? replaced[0]
+    const risk = `so ${name} might run a second time`
+    if (former !== undefined) doubts.push(`the database has had ${former}, which is no longer there, ${risk}`)
+    else if (history.size === 0) doubts.push(`the database has rows, but no record of these migrations, ${risk}`)
+  }
+
+  if (isAnswered || doubts.length === 0 || findFilledTable(connection, [plan]) === undefined) return steps
   throw new Error(
-    `the database has rows, but no record of these migrations, so ${doubtful.name} might run a second time. Pass ` +
-      "--mark-applied with the last one that the data has had, or --run-migrations if it has had none"
+    `${
+      doubts[0]
+    }. Pass --mark-applied with the last file that the data has had, or --run-migrations to run the new ones`
   )
 }
 

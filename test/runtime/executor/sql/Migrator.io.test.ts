@@ -55,6 +55,25 @@ it("does not change rows that no history accounts for, unless it is told what th
   expect(migrate({ squashed: `${reset}; CREATE TABLE v (a)` }, { isForced: true })).toEqual(["squashed"])
 })
 
+it("stops at a file that may be an earlier one under a new name", () => {
+  const { migrate, run } = open()
+  const [a, scale, index] = [
+    "CREATE TABLE t (a); INSERT INTO t VALUES (1)",
+    "UPDATE t SET a = a * 10",
+    "CREATE INDEX i ON t (a)"
+  ]
+  migrate({ a, b: scale })
+  expect(migrate({ a, edited: `${scale}; ${index}` })).toContain("has had b, which is no longer there")
+
+  migrate({ a, b: scale, c: index })
+  expect(migrate({ a, edited: `${scale}; SELECT 1`, c: index })).toContain("edited might run a second time")
+  expect(migrate({ a, c: index, again: scale })).toContain("again might run a second time")
+  expect(run("SELECT a FROM t")).toEqual([10])
+
+  // An old file may be deleted.
+  expect(migrate({ c: index, d: "UPDATE t SET a = a + 1" })).toEqual(["d"])
+})
+
 it("runs every file on an empty database, even if they are marked", () => {
   expect(open().migrate({ a: reset }, { marked: 1 })).toEqual(["a"])
 })
