@@ -83,15 +83,18 @@ export async function* stream(chunks: AsyncIterable<string> | Iterable<string>):
   yield statements
 }
 
+const keysOff = /^PRAGMA\s+(?:\S+\.)?foreign_keys\s*[=(]\s*['"]?(?:off|false|no|0)\b/i
+
+export const turnsOffKeys = (statements: ReadonlyArray<string>): boolean =>
+  statements.some((statement) => keysOff.test(statement))
+
 /** Whether a script defers foreign keys or turns them off to replace a table, as those of Drizzle and Prisma do. In D1,
  * dropping the old table would still run its `ON DELETE` actions on other tables. */
-export const rebuildsTable = (statements: ReadonlyArray<string>): boolean =>
-  [
-    /^PRAGMA\s+(?:defer_foreign_keys|foreign_keys\s*[=(]\s*['"]?(?:off|false|no|0))\b/i,
-    /^DROP\s+TABLE\b/i,
-    /^ALTER\b.*\bRENAME\s+TO\b|^INSERT\b[^']*\bSELECT\b/is
-  ]
-    .every((pattern) => statements.some((statement) => pattern.test(statement)))
+export const rebuildsTable = (statements: ReadonlyArray<string>): boolean => {
+  const has = (pattern: RegExp): boolean => statements.some((statement) => pattern.test(statement))
+  return (has(keysOff) || has(/^PRAGMA\s+defer_foreign_keys\b/i)) && has(/^DROP\s+TABLE\b/i) &&
+    has(/^ALTER\b.*\bRENAME\s+TO\b|^INSERT\b[^']*\bSELECT\b/is)
+}
 
 /** Stays below D1's limit of 100 kB, at three bytes per character. */
 const maxGroupLength = 30_000

@@ -271,7 +271,11 @@ describe("Router", () => {
   it("returns 503 when an admin request times out", async () => {
     await using nodes = await start({ adminMs: 20 })
     nodes.first.control.silent.add("admin")
+    const sql = Nodes.call(nodes.first, "/system/sql/replace", { method: "POST" }).catch(() => "closed")
     assert.strictEqual((await Nodes.call(nodes.first, "/system/status")).status, 503)
+    assert.strictEqual((await Nodes.call(nodes.first, "/system/status")).status, 503)
+    // A database has time limits of its own.
+    assert.strictEqual(await Promise.race([sql, Promise.resolve("waiting")]), "waiting")
   })
 
   it("is live immediately, ready once synced, and not ready while draining", async () => {

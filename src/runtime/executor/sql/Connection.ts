@@ -214,18 +214,19 @@ export class Connection {
   /** Runs `act` as one transaction, for these texts. Throws only if the file or the disk is at fault.
    *
    * SQLite ignores `PRAGMA foreign_keys` in a transaction, so replacing a table would delete the rows that refer to it.
-   * Such a transaction runs without their actions, and checks the keys at its end. */
+   * A transaction that turns the keys off runs without their actions, and checks the keys at its end. */
   transact<A>(texts: ReadonlyArray<string>, act: () => A): Transaction<A> {
     const isWrite = !this.isRead(texts)
-    let isRebuild = false
+    let suspendsKeys = false
     this.#refusal = undefined
     try {
-      isRebuild = isWrite && texts.some((sql) => /\bpragma\b/i.test(sql)) &&
-        Script.rebuildsTable(texts.flatMap((sql) => Script.split(sql)))
-      if (isRebuild) this.#database.exec("PRAGMA foreign_keys = OFF")
+      const hasPragma = isWrite && texts.some((sql) => /\bpragma\b/i.test(sql))
+      const statements = hasPragma ? texts.flatMap((sql) => Script.split(sql)) : []
+      suspendsKeys = hasPragma && (Script.turnsOffKeys(statements) || Script.rebuildsTable(statements))
+      if (suspendsKeys) this.#database.exec("PRAGMA foreign_keys = OFF")
       if (isWrite) this.own("BEGIN")
       const result = act()
-      if (isRebuild) this.#checkKeys()
+      if (suspendsKeys) this.#checkKeys()
       if (isWrite) this.own("COMMIT")
       return { outcome: { result }, isWrite }
     } catch (error) {
@@ -236,7 +237,7 @@ export class Connection {
       this.#count()
       return { outcome: this.#explain(error), isWrite }
     } finally {
-      if (isRebuild) this.#database.exec("PRAGMA foreign_keys = ON")
+      if (suspendsKeys) this.#database.exec("PRAGMA foreign_keys = ON")
       if (this.#hasPragma) this.#database.exec(switches.map((name) => `PRAGMA ${name} = OFF`).join(";"))
       this.#hasPragma = false
     }

@@ -50,7 +50,9 @@ const describeEdit = (name: string): string =>
 /** Throws unless it is clear which migrations the database lacks. */
 const listSteps = (connection: Connection, plan: SqlLink.Plan): ReadonlyArray<Step> => {
   const { isForced = false, migrations, table } = plan
-  const history = new Map(read(connection, table, "name, rowid").map(([name, at]) => [String(name), Number(at)]))
+  const history = new Map(
+    read(connection, table, "name, rowid").flatMap(([name, at]) => typeof name === "string" ? [[name, Number(at)]] : [])
+  )
   const known = new Map(read(connection, digests, "name, digest").map(([name, digest]) => [name, digest]))
   /** The migrations that the database has had, and that no file accounts for. */
   const gone = new Set(history.keys()).difference(new Set(migrations.map(({ name }) => name)))

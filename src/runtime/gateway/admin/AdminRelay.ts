@@ -23,7 +23,7 @@ const bodyMs = 300_000
 const metricsMs = 1000
 /** Writes to these paths copy data or run startup checks, which have their own time limits. */
 const slowPaths =
-  /^\/system\/(?:functions|projects|restore|bundles|files|volumes|baseline|kv\/(?:value|import|namespaces|move|connect|prune))(?:\/|$)/
+  /^\/system\/(?:functions|projects|restore|bundles|files|volumes|baseline|sql|kv\/(?:value|import|namespaces|move|connect|prune))(?:\/|$)/
 const bulkPaths = /^\/system\/(?:backup$|kv\/)/
 
 export interface Options extends AccessOptions {

@@ -88,5 +88,8 @@ it("keeps the rows that refer to a table while it is replaced, and checks them a
   expect(migrate({ a, b: rebuild("WHERE id > 1") })).toContain("a row of children refers to a missing row of parents")
   expect(migrate({ a, b: rebuild("") })).toEqual(["b"])
   expect(run("SELECT parent FROM children")).toEqual([1])
+  const refill = "PRAGMA main.foreign_keys = 0; DELETE FROM parents; INSERT INTO parents (id) VALUES (1)"
+  expect(migrate({ a, b: rebuild(""), c: refill })).toEqual(["c"])
+  expect(run("SELECT parent FROM children")).toEqual([1])
   expect(run("DELETE FROM parents; SELECT parent FROM children")).toEqual([])
 })
