@@ -249,7 +249,7 @@ export const run = async (options: Options): Promise<Report> => {
   try {
     const unreadable = (error: unknown) => violations.push(`[stored] the keys give no database: ${String(error)}`)
     if (!await agenda.finish(play().catch(unreadable))) violations.push("[progress] a request never ended")
-    if (violations.length === 0) oracle.check(calls, cluster.store.applied, backups)
+    if (violations.length === 0) oracle.check(calls, cluster.store, backups)
     if (violations.length === 0 && copy !== undefined && !oracle.copies.has(copy)) {
       oracle.violations.push("[stored] the copy is not the database from before a migration or a restore")
     }

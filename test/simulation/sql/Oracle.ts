@@ -3,6 +3,7 @@ import assert from "node:assert"
 import { hash } from "node:crypto"
 import { DatabaseSync } from "node:sqlite"
 import type * as SqlLink from "../../../src/contract/protocol/SqlLink.ts"
+import type { SimStore } from "./SimStore.ts"
 
 export type Request =
   | { readonly kind: "query"; readonly statements: ReadonlyArray<SqlLink.Statement> }
@@ -108,7 +109,7 @@ export class Oracle {
     return outcome.startsWith("error") || before.get()?.["count"] === count
   }
 
-  #apply(call: Call): void {
+  #apply(call: Call, isRefused: boolean): void {
     const { id, reply, request } = call
     const outcome = outcomeOf(call)
     if (reply._tag === "Failure" && reply.reason !== "unavailable") {
@@ -116,7 +117,9 @@ export class Oracle {
     }
     if (request.kind !== "query") this.copies.add(this.contents)
     if (request.kind === "replace") {
-      if (outcome !== "error") this.#database.deserialize(this.#saved.get(request.backup.position) ?? assert.fail())
+      // A restore whose upload was lost is refused, and its caller may never hear of that.
+      if (outcome === undefined ? isRefused : outcome === "error") return
+      this.#database.deserialize(this.#saved.get(request.backup.position) ?? assert.fail())
       return
     }
     const expected = this.#transact(request, "COMMIT")
@@ -125,7 +128,11 @@ export class Oracle {
     }
   }
 
-  check(calls: ReadonlyArray<Call>, applied: ReadonlyArray<string>, backups: ReadonlyArray<Backup>): void {
+  check(
+    calls: ReadonlyArray<Call>,
+    { applied, refused }: Pick<SimStore, "applied" | "refused">,
+    backups: ReadonlyArray<Backup>
+  ): void {
     const twice = applied.find((id, at) => applied.indexOf(id) !== at)
     if (twice !== undefined) return void this.violations.push(`[once] ${twice} was applied twice`)
 
@@ -142,7 +149,7 @@ export class Oracle {
       const call = calls.find(({ id }) => id !== undefined && id === applied[position])
       if (call === undefined) continue
       if (call.reply._tag === "Done" && position >= call.to) this.violations.push(`[once] ${call.id} applied late`)
-      this.#apply(call)
+      this.#apply(call, refused.has(call.id ?? ""))
     }
     for (const call of unexplained) {
       this.violations.push(`[results] no state explains the outcome of ${call.id}: ${outcomeOf(call)?.slice(0, 200)}`)

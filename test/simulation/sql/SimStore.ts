@@ -19,6 +19,8 @@ const pageSize = 7
 export class SimStore {
   /** The requests that commits have applied, in order. */
   readonly applied: Array<string> = []
+  /** Those whose receipt only records an error. */
+  readonly refused = new Set<string>()
   totals = noTotals
   readonly usage = new Tally()
   readonly #rows = new Map<string, Row>()
@@ -83,6 +85,9 @@ export class SimStore {
       const part = this.#values.get(Format.keys.part(Format.seqOf(entry.key), id, at))
       return part === undefined ? [] : Patch.decode(part).receipts
     })
-    this.applied.push(...[...earlier.flat(), ...last.receipts].map(([request]) => request))
+    for (const [request, outcome] of [...earlier.flat(), ...last.receipts]) {
+      this.applied.push(request)
+      if (outcome?.startsWith(`{"error"`) === true) this.refused.add(request)
+    }
   }
 }
