@@ -30,8 +30,6 @@ export const clusters: ReadonlyArray<string> = [
   "GuideApps",
   // The same workflows on Cloudflare's local engine
   "WorkersWorkflows",
-  // The same SQL on Cloudflare's local D1
-  "WorkersD1",
   // Failover
   "Cluster",
   "PausedMaster",
