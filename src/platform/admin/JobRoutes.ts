@@ -69,7 +69,12 @@ const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "canc
     )
   }
 
-  const { changed, job } = yield* orNoJob(id, store[action](id))
+  const { changed, isUnconfirmed, job } = yield* orNoJob(id, store[action](id))
+  if (changed && isUnconfirmed === true && action === "cancel" && found.state === "waiting" && found.held !== true) {
+    return yield* AdminError.unavailable(
+      `job ${id} is cancelled here, but may still run on a node that is unreachable: cancel it there too`
+    )
+  }
   if (changed) return JobView.summarize(job)
   return yield* AdminError.of("job-state", `cannot ${action} job ${job.id} because its state is "${job.state}"`)
 })

@@ -1,5 +1,6 @@
 import { describe, expect, it } from "@effect/vitest"
 import * as Effect from "effect/Effect"
+import * as Option from "effect/Option"
 import * as TestClock from "effect/testing/TestClock"
 import * as JobLink from "../../../src/contract/protocol/JobLink.ts"
 import * as WorkflowJob from "../../../src/contract/protocol/WorkflowJob.ts"
@@ -49,6 +50,16 @@ describe("the job routes", () => {
       for (const query of ["limit=0", "limit=1001", "limit=x", "state=failed", "after=x"]) {
         expect((yield* ask(`/system/jobs?${query}`)).status, query).toBe(400)
       }
+    }).pipe(Effect.provide(EmbeddedStore.layerMemory)))
+
+  it.effect("do not report a cancellation that an unreachable node has missed", () =>
+    Effect.gen(function*() {
+      const store = yield* JobStore
+      const cancel = (id: string) =>
+        Effect.map(store.cancel(id), Option.map((each) => ({ ...each, isUnconfirmed: true })))
+      const { add, ask } = yield* Effect.provideService(setUp, JobStore, { ...store, cancel })
+      yield* add("a")
+      expect(yield* ask("/system/jobs/a/cancel", "POST")).toMatchObject({ status: 503 })
     }).pipe(Effect.provide(EmbeddedStore.layerMemory)))
 
   it.effect("do not list, cancel or retry a workflow's job", () =>
