@@ -235,6 +235,29 @@ const linkOf = (shell: Shell.Shell, self: () => Member): Link => {
   }
 }
 
+/** What a lease needs besides the public operations. */
+const hostOf = (
+  shell: Shell.Shell,
+  config: Config.Config,
+  self: () => Member
+): Omit<Lease.Host, Exclude<keyof Link, "send">> => {
+  const { signals, swim } = shell
+  const isReady = (): boolean => Deferred.isDoneUnsafe(signals.ready)
+  return {
+    isReady,
+    listMembers: () => listMembers(shell, self),
+    // A saved member list replaces the seeds, which may be long gone.
+    awaitedSeeds: () => {
+      if (config.restore !== undefined) return []
+      return (isReady() ? SeedMajority.awaited(swim) : SeedMajority.others(swim)).map(Transport.formatAddress)
+    },
+    send: (to, kind, payload, onOutcome) =>
+      shell.messages.track((token) => shell.offer({ _tag: "Send", to, token, kind, payload }), onOutcome),
+    sendOnce: (to, kind, payload) => shell.offer({ _tag: "SendOnce", to, kind, payload }),
+    listen: (kind, listener) => void shell.messages.listeners.set(kind, listener)
+  }
+}
+
 const make = Effect.fnUntraced(function*(
   options: Config.Options
 ): Effect.fn.Return<
@@ -273,21 +296,7 @@ const make = Effect.fnUntraced(function*(
     })
   const self = () => copy({ ...Swim.self(swim), meta: announced }) // `SetMeta` may still be queued
   const link = linkOf(shell, self)
-  const isReady = (): boolean => Deferred.isDoneUnsafe(signals.ready)
-  const leases = yield* Lease.make({
-    ...link,
-    isReady,
-    listMembers: () => listMembers(shell, self),
-    // A saved member list replaces the seeds, which may be long gone.
-    awaitedSeeds: () => {
-      if (config.restore !== undefined) return []
-      return (isReady() ? SeedMajority.awaited(swim) : SeedMajority.others(swim)).map(Transport.formatAddress)
-    },
-    send: (to, kind, payload, onOutcome) =>
-      shell.messages.track((token) => shell.offer({ _tag: "Send", to, token, kind, payload }), onOutcome),
-    sendOnce: (to, kind, payload) => shell.offer({ _tag: "SendOnce", to, kind, payload }),
-    listen: (kind, listener) => void shell.messages.listeners.set(kind, listener)
-  })
+  const leases = yield* Lease.make({ ...link, ...hostOf(shell, config, self) })
   return Membership.of({
     ...link,
     leases,

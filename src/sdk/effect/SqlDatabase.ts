@@ -44,19 +44,21 @@ const makeConnection = (database: Database): SqlConnection.Connection => {
   const executeValues: SqlConnection.Connection["executeValues"] = (sql, parameters) =>
     Effect.map(attempt(() => prepare(sql, parameters).raw()), (rows) => rows.map((row) => row.map(toValue)))
 
-  return {
+  const connection: SqlConnection.Connection = {
     execute,
     executeUnprepared: execute,
     executeValues,
     executeValuesUnprepared: executeValues,
     executeRaw: (sql, parameters) => attempt(() => prepare(sql, parameters).all()),
-    executeStream: (...query) => Stream.fromIterableEffect(execute(...query)),
-    executeBatch: (statements) =>
-      Effect.map(
-        attempt(() => database.batch<object>(statements.map((statement) => prepare(...statement)))),
-        (all) => all.map(({ results }) => results.map(toRow))
-      )
+    executeStream: (...query) => Stream.fromIterableEffect(execute(...query))
   }
+  // Effect 4.1 has no batches, and its type lacks this method.
+  const executeBatch = (statements: ReadonlyArray<Readonly<Parameters<typeof prepare>>>) =>
+    Effect.map(
+      attempt(() => database.batch<object>(statements.map((statement) => prepare(...statement)))),
+      (all) => all.map(({ results }) => results.map(toRow))
+    )
+  return Object.assign(connection, { executeBatch })
 }
 
 /** Provides a `SqlClient` for a binding under `"sql"` in `function.json`. Use `sql.batch` for a transaction:

@@ -2,7 +2,7 @@
 import { expect, it, onTestFinished } from "@effect/vitest"
 import { Effect, Layer } from "effect"
 import { HttpRouter, HttpServerResponse } from "effect/http"
-import { SqlClient } from "effect/sql"
+import { SqlClient, Statement } from "effect/sql"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
@@ -68,7 +68,7 @@ it("shares a named database, keeps a private one apart, and fails on request", a
   expect(await shop.prepare("SELECT count(*) AS count FROM t").first("count")).toBe(3)
 })
 
-it("serves Effect's SQL client, with batches in place of transactions", async () => {
+it.runIf("executeBatch" in Statement)("serves Effect's SQL client, with batches in place of transactions", async () => {
   const route = Effect.gen(function*() {
     const sql = yield* SqlClient.SqlClient
     yield* sql`CREATE TABLE t (user_name TEXT UNIQUE, data BLOB)`

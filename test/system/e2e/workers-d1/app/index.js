@@ -67,5 +67,5 @@ const uses = { drizzle: useDrizzle, kysely: useKysely, auth: useAuth }
 
 export default {
   fetch: (request, env) =>
-    uses[new URL(request.url).pathname.slice(1)](env).then(Response.json, ({ stack }) => Response.json({ stack }))
+    uses[new URL(request.url).pathname.slice(1)](env).then((result) => Response.json(result), ({ stack }) => Response.json({ stack }))
 }
