@@ -103,7 +103,8 @@ export const parse = (text: string): Result.Result<KeyPair, string> =>
       () => Tls.createSecureContext({ cert: chain, key }),
       "the certificate's key or signature is too weak for TLS: use ECDSA, or RSA with at least 2048 bits, and SHA-256"
     )
-    return {
+    // Node.js decodes these fields only when they are read.
+    return yield* attempt(() => ({
       chain,
       key,
       names: leaf.subjectAltName?.split(", ").flatMap((name) => name.startsWith("DNS:") ? [name.slice(4)] : []) ?? [],
@@ -111,7 +112,7 @@ export const parse = (text: string): Result.Result<KeyPair, string> =>
       validFrom: leaf.validFromDate.getTime(),
       expiresAt: leaf.validToDate.getTime(),
       hasIssuer: leaf.subject === leaf.issuer || certificates.some((each) => leaf.checkIssued(each))
-    }
+    }), "a certificate is corrupt")
   })
 
 /** Returns the PEM text of a file, converting it from DER if necessary. Returns undefined for any other format. */

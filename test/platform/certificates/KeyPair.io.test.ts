@@ -61,6 +61,14 @@ describe("KeyPair", () => {
     expect(KeyPair.parse(leaf, expiresAt)).toEqual(Result.fail(expect.stringContaining("expired")))
   })
 
+  it("reports a certificate whose names are damaged", () => {
+    const { raw, subjectAltName = "" } = new X509Certificate(leaf.chain)
+    const name = subjectAltName.split(", ")[0]?.slice("DNS:".length) ?? ""
+    // The tag of a DNS name becomes that of a structure.
+    raw[raw.indexOf(Buffer.concat([Buffer.of(0x82, name.length), Buffer.from(name)]))] = 0xa0
+    expect(parse(new X509Certificate(raw).toString(), leaf.key)).toEqual(Result.fail("a certificate is corrupt"))
+  })
+
   it("never throws or quotes the input when a file is damaged", () => {
     for (let seed = 1; seed <= 200; seed++) {
       const random = Prng.make(seed)
