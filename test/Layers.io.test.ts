@@ -5,6 +5,7 @@ import { HttpRouter } from "effect/http"
 import { HttpApi } from "effect/http-api"
 import { KeyValueStore, Persistence, RateLimiter } from "effect/persistence"
 import { Rpc, RpcGroup } from "effect/rpc"
+import * as SqlClient from "effect/sql/SqlClient"
 import { TestClock } from "effect/testing"
 import { WorkflowEngine } from "effect/workflow"
 import * as Fs from "node:fs"
@@ -92,7 +93,7 @@ const pingServer = PeerRpc.layerServer("ping", Pings).pipe(Layer.provide(Pings.t
 
 const onRouter = { needs: [HttpRouter.HttpRouter], provides: [], source: HttpRouter.layer } as const
 const functions = Layer.provide(
-  Testing.TestFunctions.layer({ a: { handler: () => new Response(), kv: ["FLOWS"] } }),
+  Testing.TestFunctions.layer({ a: { handler: () => new Response(), kv: ["FLOWS"], sql: ["DB"] } }),
   TestClock.layer()
 )
 
@@ -246,6 +247,11 @@ const cases: Record<string, Effect.Effect<void, never, Scope.Scope>> = {
   "Functions.layerWorkflows": check(Shoal.Functions.layerWorkflows("FLOWS"), {
     needs: [Shoal.Functions.Platform],
     provides: [WorkflowEngine.WorkflowEngine],
+    source: functions
+  }),
+  "SqlDatabase.layer": check(Shoal.SqlDatabase.layer("DB"), {
+    needs: [Shoal.Functions.Platform],
+    provides: [SqlClient.SqlClient],
     source: functions
   }),
   "TestFunctions.layer": check(functions, {

@@ -10,6 +10,8 @@ import * as Stream from "effect/Stream"
 import type { Database } from "../sql/Database.ts"
 import { Platform } from "./Platform.ts"
 
+export type { Database, Meta, Result, Session, Statement } from "../sql/Database.ts"
+
 /** The options of `layer`. */
 export interface Options {
   /** Converts the names of columns in results, as `String.snakeToCamel` does. */
