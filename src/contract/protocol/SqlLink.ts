@@ -126,7 +126,7 @@ export interface Replacement {
   readonly size: number
   readonly crc: number
   readonly plans: ReadonlyArray<Plan>
-  /** What to do if the file lacks some of their migrations. */
+  /** How to handle migrations that have not been applied to the file. */
   readonly onPending: "run" | "skip" | "refuse"
   /** Whether the database may have rows. */
   readonly overwrites: boolean

@@ -235,7 +235,7 @@ const linkOf = (shell: Shell.Shell, self: () => Member): Link => {
   }
 }
 
-/** What a lease needs besides the public operations. */
+/** Builds the internal hooks that connect leases to gossip. */
 const hostOf = (
   shell: Shell.Shell,
   config: Config.Config,

@@ -67,7 +67,7 @@ export const loadSnapshot = async (store: Reader, file: PageFile, snapshot: Form
 export const matches = (a: Format.Contents, b: Format.Contents): boolean => a.pages === b.pages && a.sum === b.sum
 
 export class Follower {
-  /** What the cache has. Undefined if it must be loaded. */
+  /** The commit that the cache reflects, or undefined until it is loaded. */
   position: Position | undefined
   history: History
   readonly cache: Cache

@@ -83,7 +83,7 @@ export class SqlRouter {
     return reply
   }
 
-  /** Runs a peer's attempt here, whoever this node takes for the owner. */
+  /** Runs a forwarded attempt locally, even if this node would have chosen another owner. */
   readonly serve: SqlHop.Handle = (request, attempt) => this.#processes.send(request, attempt)
 
   onMembers(): void {
