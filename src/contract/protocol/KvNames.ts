@@ -47,11 +47,8 @@ const databasePrefix = "sql."
 
 /** Whether a namespace holds a SQL database: `sql.NAME` if it is shared, and otherwise `FUNCTION/sql.BINDING`. It also
  * recognizes a binding's `./sql.BINDING`. */
-export const isDatabase = (name: string | true): boolean => {
-  if (name === true || !name.includes(databasePrefix)) return false
-  const bare = fromDatabase(name)
-  return bare !== name && (isNamespace(bare) || isFormer(bare))
-}
+export const isDatabase = (name: string | true): boolean =>
+  name !== true && /^(?:sql\.[A-Za-z0-9][\w-]{0,62}|(?:[a-z0-9][a-z0-9-]{0,62}|\.)\/sql\.[A-Za-z_]\w{0,99})$/.test(name)
 
 /** Converts the value of a binding under `"sql"` to its stored form. */
 export const toDatabase = (to: string | true, binding: string): string => {

@@ -31,8 +31,8 @@ const toParameter = (value: unknown): SqlLink.Value => {
 const fromValue = (value: SqlLink.Value): unknown =>
   typeof value === "object" && value !== null ? Array.from(Uint8Array.fromBase64(value.blob)) : value
 
-const toObjects = <Row>({ columns, rows }: SqlLink.Rows): Array<Row> =>
-  rows.map((row) => Object.fromEntries(columns.map((name, at) => [name, fromValue(row[at] ?? null)])) as Row)
+const toObject = (columns: ReadonlyArray<string>, row: ReadonlyArray<SqlLink.Value>): Record<string, unknown> =>
+  Object.fromEntries(columns.map((name, at) => [name, fromValue(row[at] ?? null)]))
 
 const toResult = <Row>(ran: SqlLink.Rows, duration: number): Result<Row> => ({
   success: true,
@@ -45,7 +45,7 @@ const toResult = <Row>(ran: SqlLink.Rows, duration: number): Result<Row> => ({
     rows_read: ran.rows.length,
     rows_written: ran.changes
   },
-  results: toObjects(ran)
+  results: ran.rows.map((row) => toObject(ran.columns, row) as Row)
 })
 
 /** Throws `SqlError` for a failure. */
@@ -83,8 +83,8 @@ export const make = (send: Send): Database => {
       run: all,
       bind: (...values: ReadonlyArray<unknown>) => makeStatement([statement[0], ...values.map(toParameter)]),
       first: async (column?: string): Promise<unknown> => {
-        const { results: [ran] } = await run([statement])
-        const [row = null] = toObjects<Record<string, unknown>>({ ...ran, rows: ran.rows.slice(0, 1) })
+        const { results: [{ columns, rows: [values] }] } = await run([statement])
+        const row = values === undefined ? null : toObject(columns, values)
         if (row === null || column === undefined) return row
         if (Object.hasOwn(row, column)) return row[column]
         throw new Error(`D1_COLUMN_NOTFOUND: Column not found (${column})`, { cause: new Error("Column not found") })

@@ -199,7 +199,9 @@ export class Connection {
     const { changes, lastRowId } = this.#counters
     const hasChanged = changes > before || (schemaBefore !== undefined && schemaBefore !== this.#readSchemaVersion())
     const pages = isWrite ? Number(this.own("PRAGMA page_count")[0]) : this.#file.pages
-    return { ...last, count: texts.length, changes: changes - before, lastRowId, hasChanged, bytes: pages * pageBytes }
+    const bytes = pages * pageBytes
+    const { columns, rows } = last
+    return { columns, rows, count: texts.length, changes: changes - before, lastRowId, hasChanged, bytes }
   }
 
   #readSchemaVersion(): unknown {

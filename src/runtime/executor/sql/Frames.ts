@@ -42,4 +42,5 @@ export const makeWriter = (
 export const sendReply = (send: Send, id: number, reply: SqlLink.Reply): void =>
   reply._tag === "Done" ? send(id, { _tag: "Done", seq: reply.seq }, reply.value) : send(id, reply)
 
-export const toReply = (fields: Fields, value: Buffer): SqlLink.Reply => Object.assign(Object(fields), { value })
+export const toReply = (fields: Fields, value: Buffer): SqlLink.Reply =>
+  fields["_tag"] === "Done" ? { _tag: "Done", seq: Number(fields["seq"]), value } : Object(fields)

@@ -50,8 +50,9 @@ export class Owners {
     const { hasLeft, now, peers, self } = this.#options
     const ranking = this.#rankings.get(namespace) ?? this.#rank(namespace)
     const isAvailable = (member: Link.Member): boolean => member.id === self ? !hasLeft() : peers.load(member) !== -1
-    const isWanted = (member: Link.Member): boolean =>
-      isAvailable(member) && (this.#avoided.get(`${member.id} ${namespace}`) ?? 0) <= now()
+    const isAvoided = ({ id }: Link.Member): boolean =>
+      this.#avoided.size > 0 && (this.#avoided.get(`${id} ${namespace}`) ?? 0) > now()
+    const isWanted = (member: Link.Member): boolean => isAvailable(member) && !isAvoided(member)
     const owner = ranking.find(isWanted) ?? ranking.find(isAvailable)
     return owner?.id === self ? undefined : owner
   }

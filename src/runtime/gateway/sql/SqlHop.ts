@@ -54,7 +54,7 @@ export class Sender {
       waiting: new Map()
     }))
     const id = frames.length
-    frames.push({ id, head: JSON.stringify({ namespace, ...attempt }), value: body })
+    frames.push({ id, head: JSON.stringify({ namespace, attempt }), value: body })
     return new Promise((resolve) => waiting.set(id, resolve))
   }
 
@@ -94,7 +94,8 @@ export class Sender {
   }
 }
 
-const decode = ({ after, id, isRetry, kind, namespace }: Fields, body: Buffer): Parameters<Handle> | undefined => {
+const decode = ({ attempt, namespace }: Fields, body: Buffer): Parameters<Handle> | undefined => {
+  const { after, id, isRetry, kind }: Fields = Object(attempt)
   const known = SqlLink.kinds.find((each) => each === kind)
   if (typeof namespace !== "string" || !KvNames.isDatabase(namespace) || known === undefined) return undefined
   if (typeof id !== "string" || id.length > 40 || typeof after !== "number") return undefined
