@@ -4,7 +4,7 @@ import type { Database, Result, Statement } from "./Database.ts"
 import { fromSqlite, SqlError } from "./SqlError.ts"
 
 /** Returns the outcome as JSON. Throws `SqlError`. */
-export type Send = (body: Uint8Array) => Promise<Uint8Array>
+export type Send = (body: Uint8Array, statements: ReadonlyArray<SqlLink.Statement>) => Promise<Uint8Array>
 
 /** The property of a statement that has its text and parameters. */
 const source = Symbol.for("shoal.statement")
@@ -68,7 +68,7 @@ export const make = (send: Send): Database => {
       throw new SqlError("too-large", `the request exceeds ${SqlLink.maxRequestBytes / 2 ** 20} MiB: split it`)
     }
     const began = performance.now()
-    const results = decodeOutcome<readonly [SqlLink.Rows, ...ReadonlyArray<SqlLink.Rows>]>(await send(body))
+    const results = decodeOutcome<readonly [SqlLink.Rows, ...ReadonlyArray<SqlLink.Rows>]>(await send(body, statements))
     return { results, duration: performance.now() - began }
   }
 

@@ -1,38 +1,72 @@
-/** Sends an instance's queries to its gateway, on a connection of their own, because they can take seconds. */
+/** Sends an instance's queries to its gateway, on a connection for each database, because they can take seconds. */
 import type * as KvLink from "../../contract/protocol/KvLink.ts"
 import type * as SqlLink from "../../contract/protocol/SqlLink.ts"
 import { Lane } from "../kv/Client.ts"
-import type { Credentials } from "../kv/Connection.ts"
+import type { Credentials, Request } from "../kv/Connection.ts"
+import type * as Operations from "../kv/Operations.ts"
 import * as Binding from "./Binding.ts"
 import type { Database } from "./Database.ts"
 import { type Code, SqlError } from "./SqlError.ts"
 
 const maxSent = 256
 
+type Result = KvLink.Found | SqlLink.Failure | Operations.Failure
+
+/** A wrong guess only changes when a query is sent. */
+const isSelect = ([sql]: SqlLink.Statement): boolean => /^\s*select\b/i.test(sql)
+
+/** A database starts nothing while it commits. So the queries behind a write wait here, and then share one commit with
+ * those that follow from its result. */
+class QueryLane extends Lane<SqlLink.Query, Result> {
+  readonly #writes = new WeakSet<Uint8Array>()
+  readonly #sentWrites = new Set<Uint8Array>()
+
+  query(head: SqlLink.Query, body: Uint8Array, isWrite: boolean): Promise<Result> {
+    if (isWrite) this.#writes.add(body)
+    return new Promise((resolve) =>
+      this.send(head, body, (result) => {
+        this.#sentWrites.delete(body)
+        resolve(result)
+      })
+    )
+  }
+
+  override take(now: number): ReadonlyArray<Request> {
+    const taken = this.#sentWrites.size === 0 ? super.take(now) : []
+    for (const { value } of taken) if (this.#writes.has(value)) this.#sentWrites.add(value)
+    return taken
+  }
+}
+
 export class SqlClient {
-  readonly #lane: Lane<SqlLink.Query, KvLink.Found | SqlLink.Failure>
+  readonly #credentials: Credentials
+  /** By binding. */
+  readonly #lanes = new Map<string, QueryLane>()
+  #isClosed = false
 
   constructor(credentials: Credentials) {
-    this.#lane = new Lane(credentials, maxSent)
+    this.#credentials = credentials
   }
 
   get isBusy(): boolean {
-    return this.#lane.isBusy
+    return this.#lanes.values().some(({ isBusy }) => isBusy)
   }
 
   close(): void {
-    this.#lane.close()
+    this.#isClosed = true
+    for (const lane of this.#lanes.values()) lane.close()
   }
 
   open(binding: string): Database {
     const head = { _tag: "Query", namespace: binding } as const
-    return Binding.make((body) =>
-      new Promise<KvLink.Found | { readonly _tag: "Failure"; readonly reason: string; readonly message: string }>(
-        (resolve) => this.#lane.send(head, body, resolve)
-      ).then((result) => {
-        if (result._tag === "Failure") throw new SqlError(result.reason as Code, result.message)
-        return result.value
-      })
-    )
+    const lane = this.#lanes.get(binding) ?? new QueryLane(this.#credentials, maxSent)
+    this.#lanes.set(binding, lane)
+    if (this.#isClosed) lane.close()
+
+    return Binding.make(async (body, statements) => {
+      const result = await lane.query(head, body, !statements.every(isSelect))
+      if (result._tag === "Failure") throw new SqlError(result.reason as Code, result.message)
+      return result.value
+    })
   }
 }
