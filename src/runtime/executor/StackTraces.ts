@@ -24,6 +24,8 @@ const mark = "//# sourceMappingURL="
 /** Stack frames under this URL are treated as Shoal's own, so this file must stay in the same directory as the worker's
  * entry point. */
 const executorUrl = new URL(".", import.meta.url).href
+/** The bindings' code, when Shoal runs from its sources. A build puts it under `executorUrl`. */
+const sdkUrl = new URL("../../sdk/", executorUrl).href
 
 const read = (path: string): Buffer | undefined => Fs.statSync(path).size > maxBytes ? undefined : Fs.readFileSync(path)
 
@@ -114,8 +116,24 @@ const cachePositions = ({ known, path, pattern }: Bundle, stack: string): void =
   Bounded.trim(known, maxCached)
 }
 
-/** Maps the bundle's positions to its sources, and ends the trace at Shoal's first frame. */
-export const tidy = (stack: string): string => {
+const isFrame = (line: string): boolean => line.startsWith("    at ")
+
+const isShoals = (line = ""): boolean => line.includes(executorUrl) || line.includes(sdkUrl)
+
+const isFunctionsFrame = (line: string): boolean =>
+  isFrame(line) && /:\d+:\d+\)?$/.test(line) && !/[( ]node:/.test(line) && !isShoals(line)
+
+/** An error that a binding has thrown starts at the function's call of it, if the trace reaches that far. */
+const skipBinding = (stack: string): string => {
+  const lines = stack.split("\n")
+  const first = lines.findIndex(isFrame)
+  const caller = isShoals(lines[first]) ? lines.findIndex(isFunctionsFrame) : -1
+  return caller === -1 ? stack : lines.toSpliced(first, caller - first).join("\n")
+}
+
+/** Maps the bundle's positions to its sources, and keeps only the frames up to Shoal's first. */
+export const tidy = (whole: string): string => {
+  const stack = skipBinding(whole)
   const own = stack.indexOf(executorUrl)
   const above = own === -1 ? -1 : stack.lastIndexOf("\n    at ", own)
   const kept = above <= 0 || !stack.slice(0, above).includes("\n    at ") ? stack : stack.slice(0, above)

@@ -58,6 +58,10 @@ it("keeps the live version after a throw, and ends a step that times out", async
   expect(thrown).toMatch(/no seed for[^]*the release export failed, so notes was not deployed/)
   expect(thrown).not.toContain("hunter2")
 
+  const failed = await deploy(write("typo", `await env.DB.prepare("SELECT * FROM missing").all()`), 1)
+  expect(failed).toMatch(/no such table: missing.*\n +at .*index\.js:1:/)
+  expect(failed).not.toContain("file://")
+
   const late = `await new Promise((done) => setTimeout(done, 2500)); ${record("'late'")}`
   expect(await deploy(write("slow", late, { release: { timeoutMs: 1000 } }), 1)).toContain("timed out after 1 s")
   await sleep(2000)
