@@ -161,15 +161,20 @@ const conclude = Effect.fnUntraced(function*(
       answer: result
     })
   }
+  const skipped = namespaces.filter(RestoreKeys.isKeptWhole).map(({ target }) => target)
+  if (skipped.length > 0) {
+    return yield* new CommandError({
+      reason: "conflict",
+      message: `did not restore ${BackupFile.list(skipped)}: a database that has other rows is never merged`,
+      remedy: "Everything else was restored. To replace every row, pass --namespace NAME --overwrite-keys. " +
+        "To restore a database beside the live one, pass --namespace NAME=sql.NEW.",
+      answer: result
+    })
+  }
+
+  const written = pluralize(namespaces.filter(RestoreSteps.isWritten).length, "namespace")
   const changed = pluralize(functions.filter(RestoreSteps.isWritten).length, "function") +
-    (namespaces.length === 0
-      ? ""
-      : ` and ${
-        pluralize(
-          namespaces.filter((row) => RestoreSteps.isWritten(row) && !RestoreKeys.isKeptWhole(row)).length,
-          "namespace"
-        )
-      }`)
+    (namespaces.length === 0 ? "" : ` and ${written}`)
   const older = backups.length > 1 ? ` and ${pluralize(backups.length - 1, "earlier backup")}` : ""
   const summary = `${dryRun ? "would restore" : "restored"} ${changed} from the backup created at ${createdAt}${older}`
   yield* Inspect.report(flags, result, summary)

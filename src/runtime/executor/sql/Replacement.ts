@@ -54,7 +54,8 @@ export const replace = async ({ attempt, body }: Group.Job, parts: Parts): Promi
     const reply = Group.findReply(follower.history, attempt, current.head.seq)
     if (reply !== undefined) return reply
 
-    const filled = replacement.overwrites
+    // Repeating a restore loses nothing, so it is no conflict.
+    const filled = replacement.overwrites || uploads.matches(follower.cache.file, replacement)
       ? undefined
       : Migrator.findFilledTable(follower.cache.connection, replacement.plans)
     if (filled !== undefined) return refuse(`the table ${filled} ${SqlLink.notEmpty}`)

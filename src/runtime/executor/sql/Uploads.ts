@@ -34,6 +34,23 @@ export class Uploads {
     }
   }
 
+  /** Whether a file has exactly the bytes of the upload. */
+  matches(file: PageFile, { upload }: SqlLink.Replacement): boolean {
+    if (upload !== this.#current || Fs.statSync(this.#path).size !== file.pages * pageBytes) return false
+
+    const block = Buffer.alloc(blockBytes)
+    const descriptor = Fs.openSync(this.#path, "r")
+    try {
+      for (let offset = 0; offset < file.pages * pageBytes; offset += blockBytes) {
+        const bytes = block.subarray(0, Fs.readSync(descriptor, block, 0, blockBytes, offset))
+        if (!bytes.equals(file.read(offset / pageBytes, bytes.length / pageBytes))) return false
+      }
+      return true
+    } finally {
+      Fs.closeSync(descriptor)
+    }
+  }
+
   /** Fills a file with the upload. Returns the problem if that is not what its sender has. */
   copyTo(file: PageFile, { crc, size, upload }: SqlLink.Replacement): string | undefined {
     if (upload !== this.#current || Fs.statSync(this.#path).size !== size) return interrupted
