@@ -2,14 +2,17 @@
  * owner of a large database crashes. */
 import * as Fs from "node:fs"
 import { setTimeout as sleep } from "node:timers/promises"
+import * as KernelFiles from "../../../src/os/process/KernelFiles.ts"
+import { sum } from "../fleet/Figures.ts"
 import * as Fleet from "../fleet/Fleet.ts"
+import * as ProcessTree from "../functions/ProcessTree.ts"
 import { report } from "../Goal.ts"
 import { median } from "../Row.ts"
 import * as Engines from "./Engines.ts"
 import * as Store from "./Store.ts"
 
 /** `warm` is the number of seconds for which each engine runs first. `entries` nodes take the calls. */
-export const defaults = { only: "cost,rows,crash", entries: 1, rounds: 5, seconds: 2, warm: 20, megabytes: 100 }
+export const defaults = { only: "cost,floor,rows,crash", entries: 1, rounds: 5, seconds: 2, warm: 20, megabytes: 100 }
 type Options = typeof defaults
 
 interface Case {
@@ -48,6 +51,14 @@ const compare = async (cases: ReadonlyArray<Case>, callers: number, { rounds, se
   })
 }
 
+/** Separates the database's process from the instances. The command line of its sandbox names it too. */
+const withDatabase = (clocks: Engines.Engine["clocks"]): Engines.Engine["clocks"] => () => {
+  const pids = Fleet.processes().filter((pid) => KernelFiles.read(`/proc/${pid}/cmdline`).includes("SqlMain"))
+  const own = 1000 * sum(pids.map(ProcessTree.timeOf))
+  const { callers = 0, ...threads } = clocks()
+  return { callers: callers - own, "SQL process": own, ...threads }
+}
+
 const measureCosts = async (shoal: Engines.Engine, options: Options): Promise<void> => {
   const postgres = await Engines.onPostgres("postgres-sql", 20)
   for (const engine of [shoal, postgres]) {
@@ -68,6 +79,13 @@ const measureCosts = async (shoal: Engines.Engine, options: Options): Promise<vo
       ratio <= goal
     )
   }
+}
+
+/** Measures the same calls without SQL: an empty one, and one that reads a key. */
+const measureFloor = async (engine: Engines.Engine, options: Options): Promise<void> => {
+  const cases = ["nothing", "get", "read"].map((operation) => ({ engine, operation }))
+  for (const each of cases) await measure(each, 32, options.warm / 4)
+  await compare(cases, 32, options)
 }
 
 const measureGrowth = async (engine: Engines.Engine, options: Options): Promise<void> => {
@@ -136,10 +154,11 @@ export const run = async (options: Options): Promise<void> => {
   await Store.awaitHolders(Engines.nodes)
   const send: Engines.Engine["send"] = (body, caller) =>
     Engines.post((1 + caller % options.entries) % 3, "/function/sql", body)
-  const shoal = { name: "shoal", clocks, send }
+  const shoal = { name: "shoal", clocks: withDatabase(clocks), send }
 
   const parts = options.only.split(",")
   if (parts.includes("cost")) await measureCosts(shoal, options)
+  if (parts.includes("floor")) await measureFloor(shoal, options)
   if (parts.includes("rows")) await measureGrowth(shoal, options)
   if (parts.includes("crash")) await measureCrash(options)
 }

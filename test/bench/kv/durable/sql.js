@@ -1,4 +1,4 @@
-// Repeats one kind of request to a SQL database, or a put to the store.
+// Repeats one kind of request to a SQL database, or to the store.
 const any = (count) => Math.floor(Math.random() * count)
 const text = () => crypto.randomUUID().repeat(3)
 
@@ -9,6 +9,8 @@ const operations = {
     if (user?.email !== email) throw new Error(`${email} is missing`)
   },
   insert: ({ DB }, { users }) => DB.prepare("INSERT INTO events (user, body) VALUES (?, ?)").bind(any(users), text()).run(),
+  nothing: () => {},
+  get: ({ KV }, { users }) => KV.get(`user/${any(users)}`),
   put: ({ KV }) => KV.put(`event/${any(1e9)}`, text()),
   exec: ({ DB }, { sql }) => DB.exec(sql)
 }
