@@ -8,6 +8,8 @@ const name = Argument.String("name").pipe(
   Argument.withDescription("A function, or a database such as shop/sql.DB or sql.orders")
 )
 
+const file = (description: string) => Argument.String("file").pipe(Argument.withDescription(description))
+
 const database = text({
   flag: "database",
   metavar: "NAME",
@@ -31,9 +33,7 @@ const query = Command.make("query", {
 
 const importFile = Command.make("import", {
   name,
-  file: Argument.String("file").pipe(
-    Argument.withDescription("A SQLite file, or a dump such as that of `wrangler d1 export`")
-  ),
+  file: file("A SQLite file, or a dump such as that of `wrangler d1 export`"),
   database,
   overwrite: toggle("overwrite", "Replace a database that has rows"),
   ...migrationFlags,
@@ -44,9 +44,7 @@ const importFile = Command.make("import", {
 
 const exportFile = Command.make("export", {
   name,
-  file: Argument.String("file").pipe(
-    Argument.withDescription("A .db or .sqlite file for the database itself, or any other file or - for a dump")
-  ),
+  file: file("A .db or .sqlite file for the database itself, or any other file or - for a dump"),
   database,
   previous: toggle("previous", "Export the copy from before the last migration or import"),
   ...client

@@ -21,7 +21,7 @@ interface Source {
   readonly isInProject: boolean
 }
 
-type Added = Pick<Bundled, "assets"> & { readonly inputs: ReadonlyArray<string> }
+type Added = Pick<Bundled, "assets"> & { readonly inputs: ReadonlyArray<string>; readonly plans?: Plans.Plans }
 
 const add = ({ assets, code }: Pick<Bundled, "assets" | "code">, source: Source): Added => {
   const { choices, directory, fields, isInProject, options } = source
@@ -34,8 +34,9 @@ const add = ({ assets, code }: Pick<Bundled, "assets" | "code">, source: Source)
 
   const recipe = assets?.recipe ??
     { source: directory, entry: codeName, files: [{ path: codeName, bytes: code, executable: false }] }
-  const file = { path: plansFile, bytes: Buffer.from(JSON.stringify(Plans.choose(plans, choices))), executable: false }
-  return { inputs, assets: AssetPack.pack({ ...recipe, files: [...recipe.files, file] }) }
+  const chosen = Plans.choose(plans, choices)
+  const file = { path: plansFile, bytes: Buffer.from(JSON.stringify(chosen)), executable: false }
+  return { inputs, plans: chosen, assets: AssetPack.pack({ ...recipe, files: [...recipe.files, file] }) }
 }
 
 export const attach = (bundled: Pick<Bundled, "assets" | "code">, source: Source): Effect.Effect<Added, CommandError> =>

@@ -305,6 +305,8 @@ export interface DatabaseSpec {
 export interface Database {
   /** Calls `done` exactly once. */
   send(attempt: SqlLink.Attempt, body: Uint8Array, done: (reply: SqlLink.Reply) => void): void
+  /** Ends a request soon, unless it finishes first. */
+  cancel(id: string): void
   stop(): Promise<unknown>
 }
 

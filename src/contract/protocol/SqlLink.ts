@@ -10,8 +10,9 @@ export const memoryMb = 256
  * - `command`: a query with an operator's time limit.
  * - `migrate`: a `Plan`.
  * - `upload`: a part of a file, after its `Upload` and a line feed.
- * - `replace`: a `Replacement`. */
-export const kinds = ["query", "command", "migrate", "upload", "replace"] as const
+ * - `replace`: a `Replacement`.
+ * - `cancel`: ends the request that has the same ID, if SQLite is still running it. */
+export const kinds = ["query", "command", "migrate", "upload", "replace", "cancel"] as const
 export type Kind = typeof kinds[number]
 
 /** One thread runs a database's requests, so each delays all others. */
@@ -69,6 +70,8 @@ export type Reply = Done | Outdated | Failure
 
 export const failure = (reason: Reason, message: string): Failure => ({ _tag: "Failure", reason, message })
 
+export const canceled: Failure = failure("timeout", "the request was canceled")
+
 export const ownersFault = (reason: Reason, message: string): Failure => ({
   ...failure(reason, message),
   isOwnersFault: true
@@ -100,6 +103,8 @@ export type Outcome<A> = { readonly result: A } | { readonly error: string; read
 export interface Migration {
   readonly name: string
   readonly statements: ReadonlyArray<string>
+  /** Set if another function has a different migration of this name for the database. It explains that. */
+  readonly clash?: string | undefined
 }
 
 export interface Plan {
@@ -110,6 +115,8 @@ export interface Plan {
   readonly marked?: number
   /** Runs migrations even if the data may have had them. */
   readonly isForced?: boolean
+  /** Only lists the migrations that would run, as `pending`. */
+  readonly isDryRun?: boolean
 }
 
 /** The file of a version that has the `Plan` of each binding with migrations. */

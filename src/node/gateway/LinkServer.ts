@@ -139,8 +139,9 @@ const makeHandlers = (
   },
   command: (run, { end }) => fork("command", Effect.map(runner.run(run, () => Effect.void), end)),
   admin: (request, reply) => {
-    const starter = checks.starter(ResponseStreams.watchClient(reply))
-    const handled = Effect.suspend(() => administration.handle(request, starter))
+    const disconnected = ResponseStreams.watchClient(reply)
+    const starter = checks.starter(disconnected)
+    const handled = Effect.suspend(() => administration.handle({ ...request, disconnected }, starter))
     fork("admin", Effect.flatMap(handled, (response) => ResponseStreams.send(reply, response, leaving(request.method))))
   },
   started: (version) => {

@@ -129,6 +129,7 @@ const kvData: AdminRouter.Handlers<Services> = {
 const sql: AdminRouter.Handlers<Services> = {
   "sql.query": (request) => withSql((_) => _.query(request)),
   "sql.migrate": (request) => withSql((_) => _.migrate(request)),
+  "sql.plan": (request) => withSql((_) => _.plan(request)),
   "sql.upload": (request) => withSql((_) => _.upload(request)),
   "sql.replace": (request) => withSql((_) => _.replace(request))
 }

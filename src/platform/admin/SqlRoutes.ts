@@ -10,7 +10,7 @@ import type * as SqlSchemas from "../api/SqlSchemas.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CatalogState from "../catalog/CatalogState.ts"
 import * as FeatureCheck from "../catalog/FeatureCheck.ts"
-import { listFilled, readPlans, send, toBody } from "../deploy/SqlDeploy.ts"
+import { listFilled, readPlans, send, sendPlan, toBody } from "../deploy/SqlDeploy.ts"
 
 const namespaceOf = Effect.fnUntraced(function*(query: Query<"namespace">) {
   const name = query.get("namespace") ?? ""
@@ -53,11 +53,15 @@ const checkExists = Effect.fnUntraced(function*(namespace: string) {
   return yield* AdminError.badRequest(`${namespace} has no data, and no live version uses it`)
 })
 
-export const query = Effect.fnUntraced(function*({ payload, query }: RouteRequest<"sql.query">) {
+export const query = Effect.fnUntraced(function*(request: RouteRequest<"sql.query">) {
+  const { disconnected = Effect.never, payload, query } = request
   const namespace = yield* namespaceOf(query)
   yield* checkExists(namespace)
   const body = yield* checkSize(toBody(payload.statements.map((sql) => [sql])))
-  const results = yield* send<ReadonlyArray<SqlLink.Rows>>({ namespace, kind: "command", body })
+  const results = yield* Effect.raceFirst(
+    send<ReadonlyArray<SqlLink.Rows>>({ namespace, kind: "command", body }),
+    Effect.andThen(disconnected, Effect.interrupt)
+  )
   return { results: results.map(({ changes, columns, rows }) => ({ columns, rows, changes })) }
 })
 
@@ -72,6 +76,13 @@ export const migrate = Effect.fnUntraced(function*({ payload, query }: RouteRequ
     pending: [],
     hasCopy: changes.some(({ hasCopy }) => hasCopy)
   } satisfies SqlSchemas.Changed
+})
+
+export const plan = Effect.fnUntraced(function*({ payload: { name, plan }, query }: RouteRequest<"sql.plan">) {
+  const namespace = yield* namespaceOf(query)
+  yield* checkSize(toBody(plan))
+  yield* (yield* Catalog).refresh
+  return yield* sendPlan({ name, namespace, plan: { ...plan, isDryRun: true } })
 })
 
 export const upload = Effect.fnUntraced(function*({ payload, query }: RouteRequest<"sql.upload">) {

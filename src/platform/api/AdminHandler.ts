@@ -16,6 +16,8 @@ export interface Request {
   readonly callId?: string | undefined
   /** The permissions of the request's access token. An authenticated request without a grant has full access. */
   readonly grant?: Grant | undefined
+  /** Completes if the client disconnects before the response begins. */
+  readonly disconnected?: Effect.Effect<void> | undefined
 }
 
 export interface Reply {

@@ -38,6 +38,7 @@ export interface RouteRequest<I extends Endpoints.Id> {
   readonly grant: Grant | undefined
   /** Runs startup checks on the gateway that received the request. A simulated node has none. */
   readonly starter: StartupCheck.Starter | undefined
+  readonly disconnected?: Request["disconnected"]
 }
 
 /** A JSON value can be returned as it is. A stream must be encoded with `AdminResponse`. */
@@ -157,7 +158,7 @@ export const make = Effect.fnUntraced(
     const match = (path: string) => routes.filter(({ pattern }) => pattern.test(path))
     const literal = new Map(routes.map(({ path }) => [path, match(path)]))
     const handle = (request: Request, starter: StartupCheck.Starter | undefined): Effect.Effect<Reply> => {
-      const { body, grant, method, path } = request
+      const { body, disconnected, grant, method, path } = request
       const matches = literal.get(path) ?? match(path)
       const route = matches.find((route) => route.method === method)
       if (route === undefined) {
@@ -167,7 +168,7 @@ export const make = Effect.fnUntraced(
       const refuse = (error: AdminError.AdminError) =>
         Effect.succeed(AdminError.reply(request, isIdempotent ? error : AdminError.forbidUnsafeRetry(error)))
       const params = { ...route.pattern.exec(path)?.groups }
-      const parsed = { params, query: new URLSearchParams(request.query), grant, starter }
+      const parsed = { params, query: new URLSearchParams(request.query), grant, starter, disconnected }
       return Permissions.guard(route.policy, parsed, run(route, parsed, body)).pipe(
         Effect.catch((failure) => refuse(AdminError.from(failure))),
         Effect.catchCause((cause) =>

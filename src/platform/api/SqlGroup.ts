@@ -27,6 +27,12 @@ export class SqlGroup extends HttpApiGroup.make("sql").add(
     success: SqlSchemas.Changed,
     error: errors
   }).annotateMerge(summary("Apply the migrations of the live versions", { access, idempotent: true })),
+  HttpApiEndpoint.post("plan", "/system/sql/plan", {
+    query,
+    payload: SqlSchemas.DryRun,
+    success: SqlSchemas.Changed,
+    error: errors
+  }).annotateMerge(summary("List the migrations that a deploy would apply", { access, idempotent: true })),
   HttpApiEndpoint.put("upload", "/system/sql/upload", {
     query: { ...query, upload: Schema.String, offset: Schema.Finite },
     payload: Schema.Uint8Array.pipe(HttpApiSchema.asUint8Array()),

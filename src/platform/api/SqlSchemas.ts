@@ -21,6 +21,19 @@ export const Choices = Schema.Struct({
   runMigrations: Schema.optionalKey(Schema.Boolean)
 })
 
+export const Plan = Schema.Struct({
+  table: Schema.String,
+  migrations: Schema.Array(Schema.Struct({ name: Schema.String, statements: Names })),
+  marked: Schema.optionalKey(Schema.Int),
+  isForced: Schema.optionalKey(Schema.Boolean)
+})
+
+export const DryRun = Schema.Struct({
+  /** The function that has the migrations. */
+  name: Schema.String,
+  plan: Plan
+})
+
 export const Received = Schema.Struct({ bytes: Schema.Finite })
 
 export const Replacement = Schema.Struct({
@@ -39,7 +52,7 @@ export const Replacement = Schema.Struct({
 export const Changed = Schema.Struct({
   /** The migrations that ran. */
   migrations: Names,
-  /** The migrations that were skipped. */
+  /** The migrations that were skipped, or that a deploy would run. */
   pending: Names,
   /** Whether the previous contents were kept. */
   hasCopy: Schema.Boolean

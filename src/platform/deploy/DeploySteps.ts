@@ -37,6 +37,7 @@ import * as DomainDeploy from "./DomainDeploy.ts"
 import * as GroupDeploy from "./GroupDeploy.ts"
 import * as KvDeploy from "./KvDeploy.ts"
 import * as OriginDeploy from "./OriginDeploy.ts"
+import * as RenameGuard from "./RenameGuard.ts"
 import * as RolloutDeploy from "./RolloutDeploy.ts"
 import * as SqlDeploy from "./SqlDeploy.ts"
 import * as StartupError from "./StartupError.ts"
@@ -206,6 +207,9 @@ const validate = Effect.fnUntraced(function*({ granted }: Options, requested: Se
   yield* GroupDeploy.authorize(grant, request)
   yield* KvDeploy.authorize(grant, request)
   yield* KvDeploy.validate(request)
+  // A project checks the renames of all its functions together, and workerd's launcher checks those of its stores.
+  const checksRenames = request.owner === undefined && request.options?.workerd === undefined
+  if (checksRenames && request.startEmpty !== true) yield* RenameGuard.check(request)
   yield* tolerate(checkSecrets(yield* Secrets, request))
   yield* TaskDeploy.validate(request)
   const { options } = request

@@ -5,22 +5,18 @@ import type * as Manifest from "../../contract/Manifest.ts"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
 import * as SqlLink from "../../contract/protocol/SqlLink.ts"
 import * as WorkerdLink from "../../contract/protocol/WorkerdLink.ts"
-import type * as Plans from "../../sdk/sql/Plans.ts"
+import * as Plans from "../../sdk/sql/Plans.ts"
 import * as AdminError from "../api/AdminError.ts"
 import * as ProgressStream from "../api/ProgressStream.ts"
+import * as SqlSchemas from "../api/SqlSchemas.ts"
 import { Catalog, type Deployment } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
 import { Kv } from "../kv/Kv.ts"
 import { LocalGateway } from "../placement/LocalGateway.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
 import * as DeployEnvironment from "./DeployEnvironment.ts"
 
-const Plan = Schema.Struct({
-  table: Schema.String,
-  migrations: Schema.Array(Schema.Struct({ name: Schema.String, statements: Schema.Array(Schema.String) })),
-  marked: Schema.optionalKey(Schema.Int),
-  isForced: Schema.optionalKey(Schema.Boolean)
-})
-const decodePlans = Schema.decodeEffect(Schema.fromJsonString(Schema.Record(Schema.String, Plan)))
+const decodePlans = Schema.decodeEffect(Schema.fromJsonString(Schema.Record(Schema.String, SqlSchemas.Plan)))
 
 const toError = ({ message, reason }: SqlLink.Failure): AdminError.AdminError => {
   if (reason === "full") return AdminError.of("full", message)
@@ -52,24 +48,40 @@ export const readPlans = Effect.fnUntraced(function*(
   return yield* Effect.mapError(decodePlans(text ?? "{}"), () => AdminError.badRequest(`${subject}: they are invalid`))
 })
 
+/** Returns the migrations that the other functions' live versions have for a database. */
+const listSources = Effect.fnUntraced(function*(namespace: string, except: string) {
+  const versions = (yield* (yield* Catalog).list).flatMap((record) => CatalogState.liveOf(record) ?? [])
+  const sources: Array<Plans.Source> = []
+  for (const live of versions) {
+    if (live.name === except || !KvNames.namespacesOf(live).includes(namespace)) continue
+    sources.push(...Plans.sourcesOf(live, yield* readPlans(live)).filter((each) => each.namespace === namespace))
+  }
+  return sources
+})
+
+/** Sends one function's migrations to their database. */
+export const sendPlan = Effect.fnUntraced(function*(source: Plans.Source) {
+  const { name, namespace } = source
+  // The other functions only improve an error, so one whose code is lost must not stop the deploy.
+  const others = yield* Effect.orElseSucceed(listSources(namespace, name), () => [])
+  return yield* Effect.mapError(
+    send<SqlLink.Changed>({ namespace, kind: "migrate", body: toBody(Plans.markClashes(source, others)) }),
+    ({ component, detail, reason, retryable, status }) =>
+      new AdminError.AdminError({
+        component,
+        reason,
+        retryable,
+        status,
+        detail: `cannot migrate ${namespace}: ${detail}`
+      })
+  )
+})
+
 /** Applies the migrations that a version's databases lack. */
 export const migrate = Effect.fnUntraced(function*(manifest: Manifest.Manifest) {
-  const plans = new Map(Object.entries(yield* readPlans(manifest)))
-  for (const [binding, namespace] of KvNames.databasesOf(manifest)) {
-    const plan = plans.get(binding)
-    if (plan === undefined) continue
-
-    const { hasCopy, migrations } = yield* Effect.mapError(
-      send<SqlLink.Changed>({ namespace, kind: "migrate", body: toBody(plan) }),
-      ({ component, detail, reason, retryable, status }) =>
-        new AdminError.AdminError({
-          component,
-          reason,
-          retryable,
-          status,
-          detail: `cannot migrate ${namespace}: ${detail}`
-        })
-    )
+  for (const source of Plans.sourcesOf(manifest, yield* readPlans(manifest))) {
+    const { namespace } = source
+    const { hasCopy, migrations } = yield* sendPlan(source)
     for (const name of migrations) yield* ProgressStream.step(`applied the migration ${name} to ${namespace}`)
     if (hasCopy) {
       yield* ProgressStream.step(`\`shoal sql export ${namespace} FILE --previous\` has the data from before`)
@@ -99,24 +111,17 @@ export const listFilled: Effect.Effect<ReadonlySet<string>, AdminError.AdminErro
   })
 )
 
-const describeRename = (name: string, from: string, [binding, to]: readonly [string, string]): string => {
-  const value = from.includes("/") ? KvNames.toFormer(from) : from
-  return `the empty database ${to} would take the place of ${from}. To keep using that, set ` +
-    `"sql": { "${binding}": "${value.replace("sql.", "")}" }. To move its data, run \`shoal stop ${name}\`, ` +
-    `\`shoal sql export ${from} data.db\` and \`shoal sql import ${to} data.db\`, deploy, and run \`shoal start ${name}\``
-}
-
 const describeVolume = (name: string, [binding, namespace]: readonly [string, string]): string =>
   `${namespace} would start empty, and leave the D1 data in the volume of ${name} behind. To move it, run ` +
   `\`shoal stop ${name}\`, \`shoal sql export ${name} data.sql --database ${binding}\` and ` +
   `\`shoal sql import ${namespace} data.sql\`, deploy with --detach-volume ${WorkerdLink.dataPath}, and run ` +
   `\`shoal start ${name}\``
 
-/** Rejects a database that workerd could not use, or that would start empty in the place of one that has data. */
+/** Rejects a database that workerd could not use, or that would start empty in the place of its D1 data. */
 export const validate = Effect.fnUntraced(function*(
-  request: Omit<Deployment, "bundle"> & { readonly startEmpty?: boolean; readonly owner?: object | undefined }
+  request: Omit<Deployment, "bundle"> & { readonly startEmpty?: boolean }
 ) {
-  const { name, options, owner, startEmpty = false } = request
+  const { name, options, startEmpty = false } = request
   const databases = KvNames.databasesOf(request)
   if (options?.workerd !== undefined && !startEmpty) yield* checkMoveToWorkerd(name)
   if (databases.length > 0 && options?.workerd !== undefined) {
@@ -129,15 +134,12 @@ export const validate = Effect.fnUntraced(function*(
   const live = yield* DeployEnvironment.findPrevious({ name })
   const before = live === undefined ? [] : KvNames.databasesOf(live).map(([, namespace]) => namespace)
   const added = databases.filter(([, namespace]) => !before.includes(namespace))
-  // A project's deploy checks the renames of all its functions together.
-  const dropped = owner === undefined ? before.filter((each) => !databases.some(([, kept]) => kept === each)) : []
   const hasVolume = added.length > 0 && (yield* VolumePeers.find(name))?.paths.includes(WorkerdLink.dataPath) === true
-  if (!hasVolume && (added.length === 0 || dropped.length === 0)) return
+  if (!hasVolume) return
 
   const filled = yield* listFilled
   const empty = added.find(([, namespace]) => !filled.has(namespace))
-  const former = dropped.find((namespace) => filled.has(namespace))
-  if (empty === undefined || (former === undefined && !hasVolume)) return
-  const problem = former === undefined ? describeVolume(name, empty) : describeRename(name, former, empty)
+  if (empty === undefined) return
+  const problem = describeVolume(name, empty)
   return yield* AdminError.of("data-left-behind", `${problem}. To go on without the data, add --start-empty`)
 })

@@ -3,8 +3,8 @@
 import * as Effect from "effect/Effect"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
 import type { LeftData } from "../api/ProjectSchemas.ts"
+import { countKeys } from "../deploy/RenameGuard.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
-import { Kv } from "../kv/Kv.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
 import { type Description, versionsIn } from "./Description.ts"
 
@@ -14,15 +14,6 @@ const timeout = "5 seconds"
 
 const namespacesIn = (versions: Versions): ReadonlyMap<string, string> =>
   new Map(versions.flatMap((version) => KvNames.namespacesOf(version).map((namespace) => [namespace, version.name])))
-
-/** Counts the keys of each namespace that has any. Returns undefined if the store does not respond. */
-export const countKeys: Effect.Effect<ReadonlyMap<string, number> | undefined, never, Kv> = Kv.use(({ namespaces }) =>
-  namespaces.pipe(
-    Effect.timeout(timeout),
-    Effect.map((all) => new Map(all.filter(({ keys }) => keys > 0).map(({ keys, namespace }) => [namespace, keys]))),
-    Effect.orElseSucceed(() => undefined)
-  )
-)
 
 /** A store that does not respond must not block a rollback, so its namespaces are listed without a count. */
 const findNamespaces = Effect.fnUntraced(function*(before: Description, after: Versions) {

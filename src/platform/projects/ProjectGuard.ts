@@ -2,10 +2,11 @@
  * keys whose place an empty namespace takes. A deploy stops at them, unless it may be no rename at all. A rollback only
  * warns. `WorkflowGuard` protects workflow executions. */
 import * as Effect from "effect/Effect"
-import * as KvNames from "../../contract/protocol/KvNames.ts"
+import type * as KvNames from "../../contract/protocol/KvNames.ts"
 import { abridge } from "../../os/text/Phrase.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { describeData, type LeftData } from "../api/ProjectSchemas.ts"
+import { findReplacedKeys, has, type Loss, type Succession, type Use, usesOf } from "../deploy/RenameGuard.ts"
 import * as Description from "./Description.ts"
 import * as ProjectData from "./ProjectData.ts"
 import * as ProjectPages from "./ProjectPages.ts"
@@ -17,35 +18,6 @@ export interface Layout {
   readonly domains: ReadonlyMap<string, string>
 }
 
-export interface Loss {
-  /** The function that has the data, and the one that takes its place, if one does. */
-  readonly from: string
-  readonly to: string | undefined
-  readonly domain?: string
-  /** The binding that would start empty, if only one would, and the value that lets it keep the keys, if one does. */
-  readonly binding?: string
-  readonly namespace?: string
-  readonly message: string
-  /** Whether the old and the new namespace may be unrelated, so that a deploy only warns. */
-  readonly isGuess?: true
-}
-
-/** One function's binding of one namespace. */
-interface Use {
-  readonly function: string
-  readonly binding: string
-  readonly namespace: string
-}
-
-/** A use that ends, and those that may be taking its place. */
-interface Succession {
-  readonly old: Use
-  readonly heirs: ReadonlyArray<Use>
-  /** Whether the change of a use to this heir has the shape of a rename. */
-  readonly isRename: (heir: Use) => boolean
-  readonly domain?: string
-}
-
 const layoutOf = (description: Description.Description): Layout => ({
   versions: Description.versionsIn(description),
   domains: description.domains
@@ -53,14 +25,6 @@ const layoutOf = (description: Description.Description): Layout => ({
 
 const byName = ({ versions }: Layout): ReadonlyMap<string, KvNames.Version> =>
   new Map(versions.map((version) => [version.name, version]))
-
-const usesOf = (version: KvNames.Version | undefined): ReadonlyArray<Use> =>
-  version === undefined
-    ? []
-    : [...KvNames.byBinding(version)].map(([binding, namespace]) => ({ function: version.name, binding, namespace }))
-
-const has = (version: KvNames.Version | undefined, { namespace }: Use): boolean =>
-  usesOf(version).some((use) => use.namespace === namespace)
 
 const isIn = ({ functions }: Description.Description, use: Use): boolean =>
   has(functions.get(use.function)?.manifest, use)
@@ -131,49 +95,6 @@ const findRerouted = (states: States, after: Layout): ReadonlyArray<Succession> 
     }))
   })
 }
-
-/** Returns the value of a binding that leads to a namespace which the same function has used. */
-const toSetting = (namespace: string): string => namespace.includes("/") ? KvNames.toFormer(namespace) : namespace
-
-const findReplacedKeys = Effect.fnUntraced(function*(successions: ReadonlyArray<Succession>) {
-  const candidates = successions.filter(({ heirs }) => heirs.length > 0)
-  if (candidates.length === 0) return []
-
-  const counts = yield* ProjectData.countKeys
-  const losses = new Map<string, Loss>()
-  for (const { domain, heirs, isRename, old: { binding, function: from, namespace: name } } of candidates) {
-    // A binding cannot keep a database's data as keys, or the reverse.
-    const isAlike = (namespace: string): boolean => KvNames.isDatabase(namespace) === KvNames.isDatabase(name)
-    const empty = heirs.filter(({ namespace }) => counts?.has(namespace) !== true && isAlike(namespace))
-    const namesakes = empty.filter((heir) => heir.binding === binding)
-    const likely = namesakes.length > 0 ? namesakes : empty
-    const [heir] = likely
-    if (heir === undefined || counts?.has(name) === false) continue
-
-    const isGuess = !likely.some(isRename)
-    const found = losses.get(name)
-    if (found !== undefined && (isGuess || found.isGuess !== true)) continue
-
-    const keys = describeData({
-      function: from,
-      kind: "namespace",
-      name,
-      ...counts && { count: counts.get(name) ?? 0 }
-    })
-    const move = domain === undefined ? "" : `${domain} would pass from ${from} to ${heir.function}, so `
-    const fresh = likely.slice(0, 3).map(({ namespace }) => namespace).join(" or ")
-    losses.set(name, {
-      from,
-      to: likely.every((each) => each.function === heir.function) ? heir.function : undefined,
-      message: `${move}the empty namespace ${fresh} would take the place of ${keys}`,
-      ...domain && { domain },
-      ...isGuess && { isGuess },
-      ...(from === heir.function || !name.includes("/")) && { namespace: toSetting(name) },
-      ...likely.length === 1 && { binding: heir.binding }
-    })
-  }
-  return [...losses.values()]
-})
 
 /** A domain that passes from a removed function to a new one also leaves a volume or jobs behind. */
 const findRenames = (live: Layout, after: Layout, left: ReadonlyArray<LeftData>): ReadonlyArray<Loss> => {

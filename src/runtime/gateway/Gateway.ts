@@ -394,7 +394,7 @@ const makeHandlers = (
     startupCheck: (request, reply) => void startupProbe.begin(request, reply),
     deliverJob: ({ attempt, job }, { end }) =>
       router.withJobs((jobs) => jobs.delivery.deliver({ job, attempt, report: end })),
-    sql: (request, { end }) => void sql.run(request).then(end),
+    sql: (request, reply) => sql.answer(request, reply),
     task: (request, reply) => void loadTasks().then((relay) => relay.start(request, reply)),
     taskInput: (input, { end }) => void loadTasks().then((relay) => relay.write(input)).then(end),
     view: (view) => {

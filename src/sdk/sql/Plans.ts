@@ -1,4 +1,5 @@
-/** Adds an operator's answers to a database's migrations. PURE. */
+/** Adds an operator's answers to a database's migrations, and finds those that clash. PURE. */
+import * as KvNames from "../../contract/protocol/KvNames.ts"
 import type * as SqlLink from "../../contract/protocol/SqlLink.ts"
 
 export interface Choices {
@@ -26,3 +27,35 @@ export const choose = (plans: Plans, { markApplied = [], runMigrations = false }
       return [binding, { table, migrations, ...marked > 0 && { marked }, ...runMigrations && { isForced: true } }]
     })
   )
+
+/** One function's migrations for a database. */
+export interface Source {
+  readonly name: string
+  readonly namespace: string
+  readonly plan: SqlLink.Plan
+}
+
+export const sourcesOf = (version: KvNames.Version, plans: Plans): ReadonlyArray<Source> =>
+  KvNames.databasesOf(version).flatMap(([binding, namespace]) => {
+    const plan = Object.hasOwn(plans, binding) ? plans[binding] : undefined
+    return plan === undefined ? [] : [{ name: version.name, namespace, plan }]
+  })
+
+/** Marks each migration whose name another function uses for other statements. A database records only the name, so it
+ * could never have both. */
+export const markClashes = ({ name, namespace, plan }: Source, all: ReadonlyArray<Source>): SqlLink.Plan => {
+  const others = all.filter((each) =>
+    each.name !== name && each.namespace === namespace && each.plan.table === plan.table
+  )
+  const migrations = plan.migrations.map((migration) => {
+    const clashes = (each: SqlLink.Migration): boolean =>
+      each.name === migration.name && each.statements.join(";") !== migration.statements.join(";")
+    const other = others.find((each) => each.plan.migrations.some(clashes))?.name
+    if (other === undefined) return migration
+
+    const clash = `${name} and ${other} share ${namespace}, and each has a different migration ${migration.name}. ` +
+      `Keep the database's migrations in one function: move the file from ${name} to ${other}, under a new name`
+    return { ...migration, clash }
+  })
+  return { ...plan, migrations }
+}

@@ -83,6 +83,7 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
   "POST /system/kv/import": namespaceAt("import"),
   "POST /system/sql/query": databaseAt("query"),
   "POST /system/sql/migrate": databaseAt("migrate"),
+  "POST /system/sql/plan": databaseAt("plan"),
   "PUT /system/sql/upload": databaseAt("upload"),
   "POST /system/sql/replace": databaseAt("replace"),
   "DELETE /system/kv/namespaces": namespaceAt("namespaces"),

@@ -77,6 +77,7 @@ const expected: Readonly<Record<string, readonly [Scope, Limited]>> = {
   "POST /system/kv/import": ["deploy", "never"],
   "POST /system/sql/query": ["deploy", "never"],
   "POST /system/sql/migrate": ["deploy", "never"],
+  "POST /system/sql/plan": ["deploy", "never"],
   "PUT /system/sql/upload": ["deploy", "never"],
   "POST /system/sql/replace": ["deploy", "never"],
   "GET /system/offsite/lineage": ["read", "never"],

@@ -3,6 +3,9 @@ import { afterAll, beforeAll, expect, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { DatabaseSync } from "node:sqlite"
+import { setTimeout as sleep } from "node:timers/promises"
+import * as Spawned from "../../cli/fixtures/Spawned.ts"
+import { bundled } from "../../tools/Command.ts"
 import * as Site from "./Site.ts"
 
 /** Runs the statements in its body as one batch. */
@@ -65,6 +68,15 @@ it("stops a deploy at a failed or edited migration, and changes nothing", async 
   expect(await texts()).toEqual(["n1", "n2", "n3"])
 })
 
+it("lists the pending migrations in a dry run, and stops at an edited one", async () => {
+  const folder = write({ "0001_notes.sql": first, "0002_clear.sql": "DELETE FROM notes" })
+  const output = await site.run("deploy", folder, "--dry-run")
+  expect(output.match(/would apply.*/g)).toEqual(["would apply the migration 0002_clear.sql to notes/sql.DB"])
+  Fs.rmSync(Path.join(folder, "migrations/0002_clear.sql"))
+  expect(await fail("deploy", write({ "0001_notes.sql": `${first} STRICT` }), "--dry-run")).toContain("differs")
+  expect(await texts()).toEqual(["n1", "n2", "n3"])
+})
+
 it("keeps a copy from before a migration", async () => {
   await deploy(write({ "0001_notes.sql": first, "0002_upper.sql": "UPDATE notes SET text = upper(text);" }))
   expect(await texts()).toEqual(["N1", "N2", "N3"])
@@ -93,10 +105,11 @@ it("restores a backup over a live database only whole", async () => {
   await site.run("backup", inFolder("backup.tar"))
   await ask("INSERT INTO notes (text, data) VALUES ('later', randomblob(300000))")
   const restore = ["restore", inFolder("backup.tar"), "--namespace=notes/sql.DB"]
-  expect(await site.run(...restore)).toContain("not restored: the database has rows")
+  expect(await fail(...restore)).toMatch(/did not restore notes\/sql.DB[^]*--overwrite-keys/)
   expect(await texts()).toEqual(["n1", "n2", "n3", "later"])
 
   await site.run(...restore, "--overwrite-keys")
+  expect(await site.run(...restore)).toContain("restored 0 functions and 1 namespace")
   await ask("INSERT INTO notes (text) VALUES ('after')")
   await site.run("sql", "export", "notes", inFolder("restored.db"))
   using restored = new DatabaseSync(inFolder("restored.db"))
@@ -127,6 +140,50 @@ it("fails only the query that never ends or outgrows its memory", async () => {
     expect([hog.code, neighbor]).toEqual([code, [{ text: code }]])
   }
   expect(await texts()).toEqual(["n1", "n2", "n3", "after", "timeout", "too-large"])
+})
+
+it.each(["n1", "n2"])("ends the statement of a command that is interrupted, on %s", async (node) => {
+  const endless = `INSERT INTO notes (text) VALUES ('canceled');
+    WITH RECURSIVE n(i) AS (SELECT 1 UNION ALL SELECT i + 1 FROM n) SELECT count(*) FROM n`
+  const command = Spawned.start(["sql", "query", "notes", endless, "--server", site.cluster.node(node).http], {
+    entry: await bundled(),
+    env: site.env
+  })
+  const isBlocked = () => Promise.race([texts().then(() => false), sleep(1000, true)])
+  await expect.poll(isBlocked, { timeout: 30_000 }).toBe(true)
+
+  command.child.kill("SIGINT")
+  await command.ended
+  expect(await texts()).toEqual(["n1", "n2", "n3", "after", "timeout", "too-large"])
+})
+
+it("names both functions whose migrations for one database have the same name", async () => {
+  const filesOf = (name: string, prefix = "") => ({
+    [`${prefix}function.json`]: JSON.stringify({ sql: { DB: "common" } }),
+    [`${prefix}index.js`]: handler,
+    [`${prefix}migrations/0001.sql`]: `CREATE TABLE ${name} (id)`
+  })
+  const project = site.write("pair", {
+    "shoal.json": JSON.stringify({ name: "pair", functions: ["posts", "users"] }),
+    ...filesOf("posts", "posts/"),
+    ...filesOf("users", "users/")
+  })
+  const clash = "users and posts share sql.common, and each has a different migration 0001.sql"
+  expect(await fail("deploy", project)).toContain(clash)
+
+  await deploy(site.write("posts", filesOf("posts")))
+  const error = await fail("deploy", site.write("users", filesOf("users")))
+  expect(error).toContain(clash)
+  expect(error).not.toContain("--mark-applied")
+})
+
+it("guards the renamed key-value binding of a single function", async () => {
+  const write = (kv: object) => site.write("keys", { "function.json": JSON.stringify({ kv }), "index.js": handler })
+  await deploy(write(["OLD"]))
+  await site.run("kv", "put", "keys/OLD", "key", "value")
+  expect(await fail("deploy", write(["NEW"]))).toContain(`"kv": { "NEW": "./OLD" }`)
+  await deploy(write({ NEW: "./OLD" }))
+  await site.run("deploy", write(["NEW"]), "--start-empty")
 })
 
 it("guards the renamed binding of a single function", async () => {
@@ -166,6 +223,8 @@ it("gives a preview an empty database, guards a renamed binding, and limits a to
   await deploy(writeShop({ OWN: true }))
   await site.run("sql", "query", "api", "--database=DB", "INSERT INTO orders VALUES (1)")
   await site.run("sql", "query", "api/sql.OWN", "CREATE TABLE own (id)")
+  const planned = await site.run("deploy", writeShop({ OWN: true }), "--preview=one", "--dry-run")
+  expect(planned).toMatch(/would apply the migration 1.sql to sql.orders--one/)
   await site.run("deploy", writeShop({ OWN: true }), "--preview=one")
   expect([await count("reader"), await count("reader--one--shop")]).toEqual([[{ count: 1 }], [{ count: 0 }]])
 

@@ -34,6 +34,7 @@ export interface Options extends Executor.DatabaseSpec {
 interface Pending {
   readonly attempt: SqlLink.Attempt
   readonly done: (reply: SqlLink.Reply) => void
+  isCanceled: boolean
 }
 
 const main = () => new URL("../SqlMain.ts", import.meta.url)
@@ -111,11 +112,15 @@ export class DatabaseProcess implements Executor.Database, Resident {
   }
 
   send(attempt: SqlLink.Attempt, body: Uint8Array, done: Pending["done"]): void {
-    this.#pending.set(++this.#lastId, { attempt, done })
+    this.#pending.set(++this.#lastId, { attempt, done, isCanceled: false })
     this.#send(this.#lastId, attempt, body)
     this.#lastId %= 2 ** 30
     this.#stopWatch ??= Clock.repeat(this.#options.clock, watchMs, () => this.#check())
     this.#monitor?.wake()
+  }
+
+  cancel(id: string): void {
+    for (const pending of this.#pending.values()) pending.isCanceled ||= pending.attempt.id === id
   }
 
   stop(): Promise<unknown> {
@@ -161,6 +166,11 @@ export class DatabaseProcess implements Executor.Database, Resident {
     }
 
     const running = this.#pending.values().find(({ attempt }) => attempt.id === request)
+    if (running?.isCanceled === true) {
+      this.#verdict ??= { request, failure: SqlLink.canceled }
+      return this.abort({ kind: "stopped", message: "a request was canceled" })
+    }
+
     const limitMs = running === undefined ? maxSilenceMs : SqlLink.limitMsOf(running.attempt.kind)
     if (this.#mark.ageMs < limitMs) return
     const message = `the request ran for more than ${limitMs / 1000} s: add an index, or split the work`

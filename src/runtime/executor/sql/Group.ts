@@ -84,7 +84,18 @@ const query = (connection: Connection, statements: ReadonlyArray<SqlLink.Stateme
   return toRan(transaction, !transaction.isWrite || texts.every((sql) => /^\s*(?:delete|drop)\b[^;]*;?\s*$/i.test(sql)))
 }
 
+const listPending = (connection: Connection, plan: SqlLink.Plan): Ran => {
+  const steps = Migrator.findSteps(connection, plan)
+  if ("error" in steps) return toRan({ outcome: steps, isWrite: false }, true)
+
+  const pending = steps.result.filter(({ isMarked }) => !isMarked).map(({ name }) => name)
+  const result = JSON.stringify({ migrations: [], pending, hasCopy: false } satisfies SqlLink.Changed)
+  return toRan({ outcome: { result }, isWrite: false }, true)
+}
+
 const migrate = ({ follower: { cache } }: Writer, plan: SqlLink.Plan, hasCopy: boolean): Ran => {
+  if (plan.isDryRun === true) return listPending(cache.connection, plan)
+
   const outcome = Migrator.apply(cache.connection, [plan])
   if ("error" in outcome) cache.disconnect()
   const changed = "error" in outcome
@@ -108,7 +119,7 @@ export const run = async (jobs: ReadonlyArray<Job>, parts: Parts): Promise<Reado
   const plan: SqlLink.Plan | undefined = jobs[0]?.attempt.kind === "migrate"
     ? JSON.parse(String(jobs[0].body))
     : undefined
-  const hasCopy = plan !== undefined && await prepareCopy(parts, plan)
+  const hasCopy = plan !== undefined && plan.isDryRun !== true && await prepareCopy(parts, plan)
 
   // Two attempts of one request share an entry.
   const ran = new Map<string, Ran>()

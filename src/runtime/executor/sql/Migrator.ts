@@ -23,6 +23,9 @@ const digestOf = ({ statements }: SqlLink.Migration): string => {
   return hash("sha256", essence, "base64url")
 }
 
+/** Two history tables may each list a file of the same name. */
+const digestKey = (table: string, name: string): string => table === Script.defaultHistory ? name : `${table}/${name}`
+
 const changesRows = ({ statements }: SqlLink.Migration): boolean =>
   statements.some((sql) => !/^(?:CREATE|PRAGMA|SELECT)\b|^ALTER\s+TABLE\s+\S+\s+ADD\b/i.test(sql))
 
@@ -53,7 +56,8 @@ const listSteps = (connection: Connection, plan: SqlLink.Plan): ReadonlyArray<St
   const history = new Map(
     read(connection, table, "name, rowid").flatMap(([name, at]) => typeof name === "string" ? [[name, Number(at)]] : [])
   )
-  const known = new Map(read(connection, digests, "name, digest").map(([name, digest]) => [name, digest]))
+  const stored = new Map(read(connection, digests, "name, digest").map(([key, digest]) => [key, digest]))
+  const known = new Map(history.keys().map((name) => [name, stored.get(digestKey(table, name))]))
   /** The migrations that the database has had, and that no file accounts for. */
   const gone = new Set(history.keys()).difference(new Set(migrations.map(({ name }) => name)))
   // An empty database needs every migration, even if a script still passes --mark-applied.
@@ -70,7 +74,7 @@ const listSteps = (connection: Connection, plan: SqlLink.Plan): ReadonlyArray<St
     if (history.has(name)) {
       appliedAt = history.get(name)
       if ((known.get(name) ?? digest) === digest) continue
-      if (at >= marked) throw new Error(describeEdit(name))
+      if (at >= marked) throw new Error(migration.clash ?? describeEdit(name))
       steps.push({ ...migration, isMarked: true })
       continue
     }
@@ -106,7 +110,7 @@ const applyStep = (connection: Connection, table: string, step: Step): SqlLink.O
     for (const sql of statements) connection.execute([sql])
     connection.execute([`CREATE TABLE IF NOT EXISTS ${digests} (name TEXT PRIMARY KEY, digest TEXT NOT NULL)`])
     connection.execute([`INSERT OR IGNORE INTO ${Script.quoteName(table)} (name) VALUES (?)`, step.name])
-    connection.execute([`REPLACE INTO ${digests} VALUES (?, ?)`, step.name, digestOf(step)])
+    connection.execute([`REPLACE INTO ${digests} VALUES (?, ?)`, digestKey(table, step.name), digestOf(step)])
   }).outcome
 }
 

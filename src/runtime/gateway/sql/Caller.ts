@@ -61,17 +61,25 @@ export class Caller {
       : this.#note(namespace, readSeq(namespace))
   }
 
-  /** Never rejects. */
-  async run(request: SqlLink.Request): Promise<SqlLink.Done | SqlLink.Failure> {
+  #cancel(namespace: string, id: string): void {
+    const kind = "cancel"
+    void this.#options.send({ namespace, kind, body: new Uint8Array() }, { id, kind, after: 0, isRetry: false })
+  }
+
+  /** Never rejects. `signal` ends a request that is still running, and its retries. It may have been applied by then. */
+  async run(request: SqlLink.Request, signal?: AbortSignal): Promise<SqlLink.Done | SqlLink.Failure> {
     const { clock, send } = this.#options
     const { kind, namespace } = request
     const id = this.#options.prefix + (this.#count++).toString(36)
     /** The position of the first attempt whose outcome is unknown. */
     let doubtedAfter: number | undefined
     let deadline: number | undefined
+    signal?.addEventListener("abort", () => this.#cancel(namespace, id))
 
     for (let delayMs = minDelayMs;; delayMs = Math.min(maxDelayMs, 2 * delayMs)) {
       const after = doubtedAfter ?? await this.#findSeq(namespace)
+      if (signal?.aborted === true) return inDoubt(SqlLink.canceled)
+
       const isRetry = doubtedAfter !== undefined
       const reply = typeof after === "number"
         ? await send(request, { id, kind, after, isRetry })

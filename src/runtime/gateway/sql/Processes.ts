@@ -45,6 +45,8 @@ export class Processes {
 
   /** Never rejects. */
   async send({ body, namespace }: SqlLink.Request, attempt: SqlLink.Attempt): Promise<SqlLink.Reply> {
+    if (attempt.kind === "cancel") return this.#cancel(namespace, attempt.id)
+
     const open = this.#open.get(namespace) ?? this.#start(namespace)
     if ("_tag" in open) return open
     if (open.bytes > maxWaitingBytes) {
@@ -66,6 +68,12 @@ export class Processes {
     this.#isClosed = true
     this.#cancelTimer?.()
     await Promise.all([...this.#open.keys()].map((namespace) => this.#stop(namespace)))
+  }
+
+  async #cancel(namespace: string, id: string): Promise<SqlLink.Reply> {
+    const database = await this.#open.get(namespace)?.database
+    if (database !== undefined && "cancel" in database) database.cancel(id)
+    return SqlLink.canceled
   }
 
   #start(namespace: string): Open | SqlLink.Failure {

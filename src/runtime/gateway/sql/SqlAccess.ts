@@ -1,6 +1,8 @@
 /** Loads the `SqlRouter` with the first request, so a node without databases pays nothing for them. */
+import type { GatewayApi } from "../../../contract/LinkApi.ts"
 import type { MuxStream } from "../../../contract/protocol/MuxStream.ts"
 import type * as SqlLink from "../../../contract/protocol/SqlLink.ts"
+import type * as Channel from "../../../os/Channel.ts"
 import * as SqlHop from "./SqlHop.ts"
 import type { Options, SqlRouter } from "./SqlRouter.ts"
 
@@ -22,6 +24,13 @@ export class SqlAccess {
 
   run(request: SqlLink.Request): Promise<SqlLink.Done | SqlLink.Failure> {
     return this.router?.run(request) ?? this.#load().then((router) => router.run(request))
+  }
+
+  /** Serves the control plane. Only an operator's statements end when their request is canceled. */
+  answer(request: SqlLink.Request, reply: Channel.Reply<GatewayApi["sql"]>): void {
+    const canceling = new AbortController()
+    if (request.kind === "command") reply.onCancel = () => canceling.abort()
+    void this.#load().then((router) => router.run(request, canceling.signal)).then(reply.end)
   }
 
   accept(stream: MuxStream): void {

@@ -71,10 +71,12 @@ export class SqlRouter {
   }
 
   /** Never rejects. */
-  async run(request: SqlLink.Request): Promise<SqlLink.Done | SqlLink.Failure> {
+  async run(request: SqlLink.Request, signal?: AbortSignal): Promise<SqlLink.Done | SqlLink.Failure> {
     const { clock, metrics } = this.#options
     const { namespace } = request
-    const reply = await this.#caller.run(request)
+    const reply = await this.#caller.run(request, signal)
+    if (signal?.aborted === true) return reply
+
     metrics.countSql(reply._tag === "Done" ? "done" : reply.reason)
     if (reply._tag === "Failure") {
       const { message, reason } = reply

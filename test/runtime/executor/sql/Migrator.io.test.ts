@@ -74,6 +74,14 @@ it("stops at a file that may be an earlier one under a new name", () => {
   expect(migrate({ c: index, d: "UPDATE t SET a = a + 1" })).toEqual(["d"])
 })
 
+it("tells apart the files of two history tables that have one name", () => {
+  const { migrate } = open()
+  expect(migrate({ a: reset })).toEqual(["a"])
+  expect(migrate({ a: "CREATE TABLE u (a)" }, { table: "other" })).toEqual(["a"])
+  expect(migrate({ a: reset })).toEqual([])
+  expect(migrate({ a: "CREATE TABLE v (a)" }, { table: "other" })).toContain("differs")
+})
+
 it("runs every file on an empty database, even if they are marked", () => {
   expect(open().migrate({ a: reset }, { marked: 1 })).toEqual(["a"])
 })
