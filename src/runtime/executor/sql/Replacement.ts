@@ -14,6 +14,8 @@ interface Parts extends Group.Hooks {
   readonly uploads: Uploads
 }
 
+const unchanged = JSON.stringify({ result: { migrations: [], pending: [], hasCopy: false } satisfies SqlLink.Changed })
+
 /** Turns the cache into the new database. */
 const build = ({ uploads, writer: { follower } }: Parts, replacement: SqlLink.Replacement) => {
   const { cache } = follower
@@ -54,8 +56,14 @@ export const replace = async ({ attempt, body }: Group.Job, parts: Parts): Promi
     const reply = Group.findReply(follower.history, attempt, current.head.seq)
     if (reply !== undefined) return reply
 
-    // Repeating a restore loses nothing, so it is no conflict.
-    const filled = replacement.overwrites || uploads.matches(follower.cache.file, replacement)
+    // Repeating a restore is no conflict, and must not displace the copy from before it.
+    const mayRepeat = replacement.onPending === "skip" && !replacement.overwrites
+    if (mayRepeat && uploads.matches(follower.cache.file, replacement)) {
+      uploads.clear()
+      return Group.toReply(unchanged, current.head.seq)
+    }
+
+    const filled = replacement.overwrites
       ? undefined
       : Migrator.findFilledTable(follower.cache.connection, replacement.plans)
     if (filled !== undefined) return refuse(`the table ${filled} ${SqlLink.notEmpty}`)
