@@ -83,6 +83,7 @@ const measureCosts = async (shoal: Engines.Engine, options: Options): Promise<vo
 
 /** Measures the same calls without SQL: an empty one, and one that reads a key. */
 const measureFloor = async (engine: Engines.Engine, options: Options): Promise<void> => {
+  await engine.send({ operation: "seed" }, 0)
   const cases = ["nothing", "get", "read"].map((operation) => ({ engine, operation }))
   for (const each of cases) await measure(each, 32, options.warm / 4)
   await compare(cases, 32, options)

@@ -10,7 +10,10 @@ const operations = {
   },
   insert: ({ DB }, { users }) => DB.prepare("INSERT INTO events (user, body) VALUES (?, ?)").bind(any(users), text()).run(),
   nothing: () => {},
-  get: ({ KV }, { users }) => KV.get(`user/${any(users)}`),
+  seed: ({ KV }) => KV.put("user", text()),
+  async get({ KV }) {
+    if (await KV.get("user") === null) throw new Error("the key is missing")
+  },
   put: ({ KV }) => KV.put(`event/${any(1e9)}`, text()),
   exec: ({ DB }, { sql }) => DB.exec(sql)
 }
