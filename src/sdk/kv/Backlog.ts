@@ -43,7 +43,8 @@ export class Backlog<A extends Waiting> {
       return this.#items.splice(0)
     }
 
-    const isOverloaded = now > (this.#items[0]?.since ?? now) + maxWaitMs
+    const hasWaited = now > (this.#items[0]?.since ?? now) + maxWaitMs
+    const isOverloaded = hasWaited && fitting(this.#items.slice(0, room), room).length < this.#items.length
     const newest = isOverloaded && this.#lead === 0 ? this.#takeNewest(room, now) : []
     const ahead = newest.reduce((sum, { units }) => sum + units, 0)
     const oldest = this.#items.splice(0, fitting(this.#items.slice(0, room), room - ahead).length)

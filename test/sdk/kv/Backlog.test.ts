@@ -14,6 +14,12 @@ it("keeps the order of one large burst, but lets a later operation pass it", () 
   expect(take()).toEqual([100, 3, 4])
 })
 
+it("keeps the order of late operations that all fit", () => {
+  const backlog = new Backlog<Item>()
+  for (const id of [0, 1]) backlog.add({ id, since: 2000 * id, units: 1, key: undefined })
+  expect(backlog.take(3, 2000).map(({ id }) => id)).toEqual([0, 1])
+})
+
 it.each([1, 2, 3])("sends each operation once, and a key's writes in order (seed %i)", (seed) => {
   const random = mulberry32(seed)
   const backlog = new Backlog<Item>()

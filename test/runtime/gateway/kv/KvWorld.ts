@@ -43,16 +43,16 @@ const makeStore = () => {
   }
 }
 
-export const make = async () => {
+const echoDatabase = async ({ namespace }: SqlLink.Request): Promise<SqlLink.Done> => ({
+  _tag: "Done",
+  seq: 0,
+  value: Buffer.from(namespace)
+})
+
+export const make = async ({ query = echoDatabase } = {}) => {
   const [link, control] = Channel.pair<ControlApi, GatewayApi>(setImmediate)
   const clock = await SimulatedClock.make()
   const logs: Array<unknown> = []
-  // Echoes the database's name.
-  const query = async ({ namespace }: SqlLink.Request): Promise<SqlLink.Done> => ({
-    _tag: "Done",
-    seq: 0,
-    value: Buffer.from(namespace)
-  })
   const access = new KvAccess({ link, clock, log: (entry) => void logs.push(entry), query })
   const apply = makeStore()
   const seen: Array<KvLink.Operation> = []
