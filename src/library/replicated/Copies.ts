@@ -36,6 +36,10 @@ export class Copies {
   private readonly copies = new Map<BootId, Copy>()
   /** Includes every acknowledged write. Undefined unless this member is serving. */
   private acknowledged: Version.Version | undefined
+  /** What the voters are known to have. A recovered copy may have writes that they lack. */
+  private copied = Version.initial
+  /** When this member last stopped serving with writes that the next master may discard. */
+  private doubtedAt: number | undefined
   private next: Round | undefined
   private current: Round | undefined
 
@@ -46,6 +50,16 @@ export class Copies {
 
   get isIdle(): boolean {
     return (this.current ?? this.next) === undefined
+  }
+
+  /** Whether this former master's copy may have unacknowledged writes, and no master has confirmed it since. */
+  get isInDoubt(): boolean {
+    return this.doubtedAt !== undefined && this.holder.table.confirmedAt <= this.doubtedAt
+  }
+
+  /** Whether this master may yet lose the write. */
+  isUnconfirmed(write: Version.Dot): boolean {
+    return this.acknowledged !== undefined && !Version.covers(this.copied, write)
   }
 
   private isInStep({ bootId }: Run): boolean {
@@ -111,7 +125,7 @@ export class Copies {
     if (!holder.hasLease) return yield* this.doubt("lost its lease before its voters had the update")
     const [missing] = awaited()
     if (missing !== undefined) return yield* this.doubt(`could not be copied to ${missing.id}`)
-    this.acknowledged = version
+    this.acknowledged = this.copied = version
   })
 
   /** Asks a member to report once it has the latest batch, for as long as it is needed. */
@@ -171,8 +185,13 @@ export class Copies {
   })
 
   private stop(): void {
+    const { holder } = this
+    const isAcknowledged = this.isIdle && Version.contains(this.acknowledged, holder.table.held ?? Version.initial)
+    if (!isAcknowledged) this.doubtedAt = holder.now()
+
     const rounds = [this.current, this.next]
     this.acknowledged = this.current = this.next = undefined
+    this.copied = Version.initial
     this.copies.clear()
     const failure = Exit.fail(this.doubt("lost its master before its voters had the update"))
     for (const round of rounds) if (round !== undefined) Deferred.doneUnsafe(round, failure)

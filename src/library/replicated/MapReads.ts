@@ -124,7 +124,10 @@ export class MapReads<A> {
           return Effect.as(this.warn(events), !chunk.isLast)
         })
     )
-    const released = Effect.as(holder.until(() => holder.table.entries === undefined), Option.none())
+    const released = Effect.as(
+      holder.until(() => holder.table.entries === undefined || master.copies.isInDoubt),
+      Option.none()
+    )
     return yield* Effect.raceFirst(released, Effect.as(collect, Option.some(all)))
   })
 }

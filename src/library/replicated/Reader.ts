@@ -1,5 +1,6 @@
 /** Reads a state on any member. A read includes this member's own writes, never goes back, and is at most
- * `maxStaleness` old. Otherwise it fails. Invariants: S5 (a read is recent, and includes its member's own writes). */
+ * `maxStaleness` old. Otherwise it fails. A master shows a write only once its voters have it. Invariants: S5 (a read is
+ * recent, and includes its member's own writes). */
 import * as Effect from "effect/Effect"
 import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
@@ -60,7 +61,7 @@ export class Reader {
   private isReadable(now: number): boolean {
     const { holder, master } = this.part
     const { settings: { interval, maxStaleness }, table: { confirmedAt, version } } = holder
-    if (master.hasRole && !master.isServing) return false
+    if ((master.hasRole && !master.isServing) || master.copies.isInDoubt) return false
     return version !== undefined && now - confirmedAt <= maxStaleness && holder.behindSince === undefined &&
       confirmedAt >= Math.max(this.own.overflowedAt, this.seen.overflowedAt) + interval
   }
@@ -99,10 +100,24 @@ export class Reader {
     return Effect.suspend(() => {
       this.start()
       const entry = this.peek(key)
-      if (entry !== undefined) return Effect.succeed(entry)
+      if (entry !== undefined && !this.isUnconfirmed(entry)) return Effect.succeed(entry)
 
       const found = this.find(key, this.part.holder.runningTime() + readTimeout)
       return PeerTimeout.orElse(found, { duration: readTimeout, orElse: () => this.unavailable() })
+    })
+  }
+
+  /** A removal leaves a tombstone, so an absent key has no write to confirm. */
+  private isUnconfirmed(entry: Entries.Entry): boolean {
+    const { master, writer } = this.part
+    return !Entries.isAbsent(entry) && master.hasRole && master.copies.isUnconfirmed(writer.positionOf(entry.key))
+  }
+
+  /** Returns what a master has read once its voters have it. If they may never get it, `again` replaces the read. */
+  private onceConfirmed<A>(read: A, again: () => Effect.Effect<A>): Effect.Effect<A> {
+    return Effect.matchEffect(this.part.master.copies.confirm(), {
+      onSuccess: () => Effect.succeed(read),
+      onFailure: again
     })
   }
 
@@ -113,7 +128,9 @@ export class Reader {
       follower.cacheSource !== undefined && this.isReadable(holder.now()) && this.ahead(key) === undefined
     const attempt: Effect.Effect<Entries.Entry> = Effect.suspend(() => {
       const entry = this.peek(key)
-      if (entry !== undefined) return Effect.succeed(entry)
+      if (entry !== undefined) {
+        return this.isUnconfirmed(entry) ? this.onceConfirmed(entry, () => attempt) : Effect.succeed(entry)
+      }
       if (!isMiss()) return Effect.andThen(holder.until(() => this.peek(key) !== undefined || isMiss()), attempt)
 
       const fetching = this.fetcher.fetch(key, holder.now() + deadline - holder.runningTime())
@@ -140,19 +157,25 @@ export class Reader {
   /** Emits the batches after `mark`, or every entry first if `mark` is unknown to the log. It starts over with a snapshot
    * if its consumer falls too far behind. */
   chunks(mark: string | undefined, mode: "list" | "cache"): Stream.Stream<Chunk> {
-    const { holder } = this.part
+    const { holder, master: { copies } } = this.part
     const { table } = holder
     const isLive = (entry: Entries.Entry) => Entries.textAt(entry, holder.now()) !== null
     let cursor = new Cursor(table, mark, mode, isLive)
-    const next: Effect.Effect<Chunk> = Effect.flatMap(
-      holder.until(() => cursor.isDue && (mode === "list" ? table.held : table.version) !== undefined),
-      () => {
-        const chunk = cursor.next(chunkSize)
-        if (chunk !== undefined) return Effect.as(PriorityLane.yieldToEventLoop, chunk)
-        cursor = new Cursor(table, undefined, mode, isLive)
-        return next
-      }
-    )
+    const startOver = (): Effect.Effect<Chunk> => {
+      cursor = new Cursor(table, undefined, mode, isLive)
+      return next
+    }
+    const isDue = (): boolean =>
+      cursor.isDue && !copies.isInDoubt && (mode === "list" ? table.held : table.version) !== undefined
+    const next: Effect.Effect<Chunk> = Effect.flatMap(holder.until(isDue), () => {
+      const chunk = cursor.next(chunkSize)
+      if (chunk === undefined) return startOver()
+
+      const [writer, sequence] = chunk.version.writers[0] ?? ["", 0]
+      return copies.isUnconfirmed({ writer, sequence })
+        ? this.onceConfirmed(chunk, startOver)
+        : Effect.as(PriorityLane.yieldToEventLoop, chunk)
+    })
     return Stream.fromEffectRepeat(next)
   }
 

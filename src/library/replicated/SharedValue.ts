@@ -49,16 +49,19 @@ class Value<A> implements Draft {
   }
 
   /** The value, unless it has yet to be decoded. */
-  peek(entry = this.part.writer.get(wholeKey)): { readonly value: A } | undefined {
-    if (this.pending !== undefined) return this.pending
+  peek(): { readonly value: A } | undefined {
+    return this.pending ?? this.cached(this.part.writer.get(wholeKey))
+  }
+
+  private cached(entry: Entry | undefined): { readonly value: A } | undefined {
     return entry === undefined || entry.text === null
       ? { value: this.initial }
       : this.codec.cached(entry)
   }
 
-  /** Fails with the problem. */
+  /** Fails with the problem. Under a lease, a pending value has yet to be acknowledged, so reads do not see it. */
   decode(entry = this.part.writer.get(wholeKey)): Effect.Effect<A, string> {
-    const known = this.peek(entry)
+    const known = (this.part.holder.settings.isLeased ? undefined : this.pending) ?? this.cached(entry)
     return known !== undefined || entry === undefined ?
       Effect.succeed(known ? known.value : this.initial) :
       Effect.mapError(
@@ -168,10 +171,12 @@ export const make = Effect.fnUntraced(
       update: (f: (value: A) => A) => modify((current) => [undefined, f(current)]),
       copy: Effect.flatMap(
         Effect.andThen(master.settled, holder.actor.view),
-        ({ role }) =>
-          master.isServing || (role !== "worker" && Version.isWritten(holder.table.held))
+        ({ role }) => {
+          if (master.isServing) return Effect.option(read)
+          return role !== "worker" && !master.copies.isInDoubt && Version.isWritten(holder.table.held)
             ? Effect.option(value.decode())
             : Effect.succeedNone
+        }
       ),
       read,
       changes: Stream.suspend(() => {

@@ -268,6 +268,33 @@ describe("losses", () => {
       assert.deepStrictEqual(yield* on("b").run(losses), [])
     }).pipe(quiet))
 
+  it.effect("a master that is cut off shows its unconfirmed writes to no reader", () =>
+    Effect.gen(function*() {
+      const { cluster, on } = yield* start("abc", layer)
+      yield* on("a").run(Effect.andThen(setCount(1), set("lock", "free")))
+      const seen: Array<unknown> = []
+      yield* on("a").fork(Count.use(({ changes }) => collect(changes, seen)))
+      yield* on("a").fork(Stock.use(({ changes }) => collect(changes, seen)))
+      yield* TestClock.adjust(100)
+
+      yield* cluster.partition([on("a")], [on("b"), on("c")])
+      yield* on("a").fork(Effect.ignore(setCount(2)))
+      yield* on("a").fork(Effect.ignore(Stock.use(({ modify }) => modify("lock", () => [0, Option.some("mine")]))))
+      yield* TestClock.adjust(300)
+      assert.isUndefined(yield* on("a").run(get("untouched")))
+      const reads = [Effect.flip(Count.use(({ read }) => read)), Effect.flip(get("lock"))] as const
+      const errors = yield* on("a").run(Effect.all(reads, { concurrency: 2 }))
+      assert.deepStrictEqual(errors.map(({ _tag }) => _tag), ["NoCopy", "NoCopy"])
+      assert.isTrue(Option.isNone(yield* on("a").run(Stock.use(({ copy }) => copy))))
+
+      yield* on("b").run(Effect.andThen(setCount(4), set("lock", "theirs")))
+      yield* Effect.andThen(cluster.heal, TestClock.adjust("40 seconds"))
+      assert.strictEqual(yield* on("a").run(get("lock")), "theirs")
+      assert.include(seen, 4)
+      assert.notInclude(seen, 2)
+      assert.notInclude(JSON.stringify(seen), "mine")
+    }).pipe(quiet))
+
   it.effect("the last member logs a warning when it discards the state", () => {
     const warnings: Array<string> = []
     const logger = Logger.map(Logger.formatLogFmt, (line) => line.includes("level=WARN") && warnings.push(line))

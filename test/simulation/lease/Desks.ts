@@ -10,7 +10,7 @@ import type { Handover, Leader } from "../../../src/index.ts"
 import * as TestCluster from "../../../src/testing/TestCluster.ts"
 import * as Releases from "../network/Releases.ts"
 
-class Last extends Context.Service<Last, Handover.State<number>>()("Last") {}
+class Last extends Context.Service<Last, Handover.ReplicatedState<number>>()("Last") {}
 class Counts extends Context.Service<Counts, Handover.SharedMap<number>>()("Counts") {}
 
 export const activities = ["gossip", "master", "value", "map"] as const
@@ -37,6 +37,8 @@ export class Ledger {
   readonly #ended = new WeakSet<object>()
   readonly #changes = new Map<Activity, number>()
   readonly #tickets = new Map<string, string>()
+  /** The highest ticket that a master has read from the value. */
+  highestRead = 0
 
   violate(now: number, property: string, problem: string): void {
     this.violations.push(`[${property}] at ${(now % 1e7 / 1000).toFixed(3)} s, ${problem}`)
@@ -73,6 +75,7 @@ export class Ledger {
   /** After the operator has accepted a loss, tickets may repeat. */
   forgetTickets(): void {
     this.#tickets.clear()
+    this.highestRead = 0
   }
 }
 
@@ -90,6 +93,19 @@ const work = ({ Handover, Leader, Roles }: Releases.Release, ledger: Ledger, nam
     Layer.effectDiscard(Effect.forkScoped(
       every(ms, Effect.flatMap(next, (ticket) => note((now) => ledger.issue(activity, name, ticket, now))))
     ))
+  const nextTicket = Last.use(({ modify }) =>
+    modify((last) => [{ ticket: last + 1, read: ledger.highestRead }, last + 1])
+  )
+  const checkRead = ({ read, ticket }: Effect.Success<typeof nextTicket>) =>
+    note((now) =>
+      ticket <= read && ledger.violate(now, "read", `a master read ticket ${read}, which was then discarded`)
+    )
+  const isMaster = Roles.Roles.use(({ current }) => Effect.map(current, ({ role }) => role === "master"))
+  const readAsMaster = Effect.gen(function*() {
+    if (!(yield* isMaster)) return
+    const last = yield* Last.use(({ read }) => read)
+    if (yield* isMaster) ledger.highestRead = Math.max(ledger.highestRead, last)
+  })
   const increment = (count: Option.Option<number>) => Option.some(Option.getOrElse(count, () => 0) + 1)
   const onLoss = ({ message, reason }: Handover.Loss) =>
     Effect.sync(() => void ledger.losses.push(`${reason}: ${message}`))
@@ -97,7 +113,8 @@ const work = ({ Handover, Leader, Roles }: Releases.Release, ledger: Ledger, nam
   return Layer.mergeAll(
     Layer.provide(job("gossip"), Leader.layer()),
     Layer.provide(job("master"), Leader.layerNode),
-    desk("value", 200, Last.use(({ modify }) => modify((last) => [last + 1, last + 1]))),
+    desk("value", 200, Effect.map(Effect.tap(nextTicket, checkRead), ({ ticket }) => ticket)),
+    Layer.effectDiscard(Effect.forkScoped(every(700, readAsMaster))),
     desk("map", 900, Effect.map(Counts.use(({ update }) => update("tickets", increment)), Option.getOrThrow))
   ).pipe(
     Layer.provide(Handover.layerState(Last, { schema: Schema.Int, initial: 0, onLoss })),

@@ -3,6 +3,7 @@
  * - `alone`: two terms of a job never overlap.
  * - `fence`: each term has a higher fence.
  * - `once`: no ticket is issued twice, unless the operator has accepted a loss.
+ * - `read`: a master never reads a ticket that is discarded afterward.
  * - `resumes`: after one fault in a calm cluster, work goes on in time, and once every fault has ended, it all does.
  * - `steady`: a minority neither interrupts the majority's leader, nor displaces it afterward.
  * - `stops`: a graceful stop never waits for a transfer that cannot happen.
@@ -219,6 +220,19 @@ const play = Effect.fnUntraced(function*({ only, onTime, previous, seed, size: g
 
       yield* Effect.all([mend, cluster.cut(former, successor), cluster.cut(successor, former), wait(5000)])
       yield* end("stop", name)
+    }),
+    /** The only member with a copy stops beside one that has just restarted, and neither has the lease. */
+    orphaned: Effect.fnUntraced(function*() {
+      if (size !== 3) return
+      const [away = "", restarted = "", holder = ""] = names.toSorted(() => random() - 0.5)
+      yield* Effect.all([split([away]), end("kill", restarted), start(restarted), wait(pick([50, 9000]) ?? 0)])
+      yield* end("stop", holder)
+    }),
+    /** A replica stops while it is cut off with an older one, which has become its master with an outdated copy. */
+    marooned: Effect.fnUntraced(function*() {
+      if (size < 5) return
+      yield* Effect.all([split(["m2"]), wait(2000 + 1500 * random()), mend, split(["m2", "m3"]), wait(12_000)])
+      yield* end("stop", "m3")
     }),
     /** The master can still send, but stops hearing the others, one soon after another. */
     deaf: Effect.fnUntraced(function*() {

@@ -71,6 +71,21 @@ export const all: ReadonlyArray<Mutant> = [
     "holder.settings.isLeased ? this.onceCopied(result) : result",
     "result"
   ]),
+  mutant("reads-before-copying", "deposed", 3, "read", [
+    "replicated/Copies",
+    "return this.acknowledged !== undefined &&",
+    "return false &&"
+  ]),
+  mutant("stopping-master-keeps-copy", "orphaned", 3, "stops", [
+    "replicated/Follower",
+    "= hasRole && reign",
+    "= reign"
+  ]),
+  mutant("waiting-master-takes-no-copy", "marooned", 5, "stops", [
+    "replicated/StatePart",
+    "if (!master.isServing) holder.dispatch",
+    "if (!master.hasRole) holder.dispatch"
+  ]),
   mutant("outdated-copy-goes-on", "outdated", 3, "once", [
     "membership/lease/Quorum",
     "!situation.guardsData || situation.isLossAccepted",
