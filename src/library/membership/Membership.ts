@@ -18,7 +18,7 @@ import * as Stream from "effect/Stream"
 import { maxTimeouts } from "../swim/Flush.ts"
 import { maxItems } from "../swim/Items.ts"
 import { isExploring, maxSeeds } from "../swim/Join.ts"
-import { copy, maxMeta, type Member, type MemberId, type Run, StatusSchema } from "../swim/Member.ts"
+import { copy, isActive, maxMeta, type Member, type MemberId, type Run, StatusSchema } from "../swim/Member.ts"
 import { maxItemBytes, maxKeyBytes, State } from "../swim/Message.ts"
 import type { Params } from "../swim/Params.ts"
 import * as RollCall from "../swim/RollCall.ts"
@@ -246,6 +246,7 @@ const hostOf = (
   return {
     isReady,
     listMembers: () => listMembers(shell, self),
+    former: config.restore?.states.filter(({ status }) => isActive(status)) ?? [],
     // A saved member list replaces the seeds, which may be long gone.
     awaitedSeeds: () => {
       if (config.restore !== undefined) return []

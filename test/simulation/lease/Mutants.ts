@@ -102,6 +102,14 @@ export const all: ReadonlyArray<Mutant> = [
     "metAt"
   ]),
   mutant("founds-without-seeds", "reborn", 5, "alone", ["swim/SeedMajority", "return isEnough ?", "return true ?"]),
+  {
+    ...mutant("founds-without-former-members", "rack", 5, "schedule", [
+      "membership/lease/Lease",
+      "leases.unheard = link.former",
+      ""
+    ]),
+    simulation: "jobs"
+  },
   jobMutant("schedule-without-lease", "partition", "schedule", [
     "schedule/ScheduleRunner",
     "const mayAct = hasLease ||",

@@ -10,8 +10,9 @@ import * as Option from "effect/Option"
 import { SimCluster } from "../../platform/jobs/store/SimCluster.ts"
 import { Fleet } from "../fleet/Fleet.ts"
 
-/** With `restart`, the node also crashes and returns while it is cut off. With `forget`, it is the only one left. */
-export const scenes = ["partition", "restart", "forget", "cancel"] as const
+/** With `restart`, the node also crashes and returns while it is cut off. With `forget`, it is the only one left.
+ * With `rack`, two of five nodes restart together while they are cut off. */
+export const scenes = ["partition", "restart", "forget", "cancel", "rack"] as const
 
 export interface Options {
   readonly seed: number
@@ -49,8 +50,34 @@ const goesOnAlone = (fleet: Fleet, alone: number, others: ReadonlyArray<number>)
   return fleet.runs.slice(earlier).some(({ name }) => name === "beat")
 }
 
+const checkRack = (seed: number): ReadonlyArray<string> => {
+  const fleet = new Fleet(seed)
+  const rack = [4, 5]
+  const others = [1, 2, 3]
+  const runsInRack = (): boolean => fleet.runs.some(({ machine }) => rack.includes(machine))
+
+  try {
+    fleet.growTo(5)
+    fleet.deploy(1, "beat", "done", { options: { schedules: [{ cron: "*/5 * * * * *", overlap: "allow" }] } })
+    fleet.world.runFor(10_000)
+    fleet.separate(rack, others)
+    fleet.crash(rack)
+    for (const machine of rack) fleet.machines.get(machine)?.start(others)
+    fleet.world.runFor(outageMs)
+    if (runsInRack()) return [`[schedule] seed ${seed}: two of five nodes ran the schedule on their own`]
+
+    fleet.crash(others)
+    for (const machine of others) fleet.request(4, "/system/forget", { name: `n${machine}` })
+    fleet.world.runFor(30_000)
+    return runsInRack() ? [] : [`[resumes] seed ${seed}: two nodes did not go on once the others were forgotten`]
+  } finally {
+    fleet.close()
+  }
+}
+
 export const run = ({ only, seed }: Options): ReadonlyArray<string> => {
   if (only === "cancel") return checkCancellation(seed)
+  if (only === "rack") return checkRack(seed)
 
   const fleet = new Fleet(seed)
   const violations: Array<string> = []
@@ -89,7 +116,7 @@ export const run = ({ only, seed }: Options): ReadonlyArray<string> => {
 
     fleet.world.runFor(outageMs / 3)
     const { status } = fleet.request(contact, `/system/jobs/${cancelled}/cancel`, {})
-    check("resumes", status === 200, `a cancellation returned ${status}`)
+    check("honest", status === 503, `a cancellation that missed a holder returned ${status}`)
     fleet.world.runFor(only === "restart" ? isolationMs : 2 * outageMs / 3)
 
     const beats = fleet.runs.filter((each) => each.name === "beat" && !earlier.has(each))

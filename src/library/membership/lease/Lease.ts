@@ -31,6 +31,8 @@ export type { Options, Term, Wait }
 export interface Host extends Post, Datagrams, Pick<MessageSender, "broadcast"> {
   readonly self: Effect.Effect<Member>
   readonly listMembers: () => ReadonlyArray<Member>
+  /** The members that were active in the saved list that this one has restored. */
+  readonly former: ReadonlyArray<Member>
   readonly changes: Stream.Stream<Change>
   readonly ready: Effect.Effect<void>
   readonly isReady: () => boolean
@@ -131,6 +133,7 @@ export const make = Effect.fnUntraced(function*(link: Host): Effect.fn.Return<Se
     onRenewed: (by, renewal) => leases.recordRenewal(by, renewal)
   })
   const leases: Leases = new Leases({ id, bootId }, { clock, mail, renewals, wake, later })
+  leases.unheard = link.former
   const alarm = Alarm.make({ clock, scope, ring: wake })
   let isCensusStale = true
   let isOldEnough = false
@@ -151,9 +154,10 @@ export const make = Effect.fnUntraced(function*(link: Host): Effect.fn.Return<Se
   }
   const observe = (): void => {
     if (!leases.mayFound) reviewFounding()
+    if (leases.unheard.length > 0) isCensusStale = true
     if (isCensusStale && [...leases.slots].some(({ isWanted }) => isWanted)) {
       isCensusStale = false
-      leases.census = new Census(link.listMembers(), leases.forgotten)
+      leases.takeCensus(link.listMembers())
     }
   }
   const act = (slot: Slot): void => {
@@ -253,7 +257,8 @@ export const make = Effect.fnUntraced(function*(link: Host): Effect.fn.Return<Se
     yield* Effect.timeoutOption(Effect.interruptible(farewell), farewellMs)
   })
   const forget: Service["forget"] = Effect.fnUntraced(function*(name) {
-    const runs = new Set(leases.seats.filter(([hash]) => hash === Electorate.hashOf(name)).map(([, bootId]) => bootId))
+    const seats = [...leases.seats, ...leases.unheard.map(Electorate.seatOf)]
+    const runs = new Set(seats.filter(([hash]) => hash === Electorate.hashOf(name)).map(([, bootId]) => bootId))
     if (runs.size > 0) yield* Effect.ignore(link.broadcast(Forgotten, [...runs]), { log: "Warn" })
     return runs.size > 0
   })

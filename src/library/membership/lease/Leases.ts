@@ -3,7 +3,7 @@
  * Invariants: L1 (two leaders never run at once), L2 (each term has a higher fence). */
 import type * as Clock from "effect/Clock"
 import { monotonicMillis } from "../../actor/MonotonicClock.ts"
-import { isActive, type MemberId, type Run } from "../../swim/Member.ts"
+import { isActive, type Member, type MemberId, type Run } from "../../swim/Member.ts"
 import * as Ballot from "./Ballot.ts"
 import { Candidacy, leaseMs } from "./Candidacy.ts"
 import { Census } from "./Census.ts"
@@ -56,6 +56,8 @@ export class Leases {
   census = new Census([])
   /** The boot IDs of the voters that were forgotten after gossip had dropped them. Only `forget` changes it. */
   forgotten: ReadonlySet<number> = new Set()
+  /** The members that were running before this one restarted, and that it has not heard of since. */
+  unheard: ReadonlyArray<Member> = []
   mayFound = false
   /** The seeds that keep `mayFound` false. */
   awaitedSeeds: ReadonlyArray<string> = []
@@ -204,8 +206,17 @@ export class Leases {
   }
 
   forget(runs: ReadonlyArray<number>): void {
+    this.unheard = this.unheard.filter(({ bootId }) => !runs.includes(bootId))
     const seated = new Set(this.seats.map(([, bootId]) => bootId))
     this.forgotten = this.forgotten.union(new Set(runs)).intersection(seated)
+  }
+
+  /** An unheard member may hold a lease behind a partition, so it counts as failed until this one knows of some voters. */
+  takeCensus(listed: ReadonlyArray<Member>): void {
+    const names = new Set(listed.map(({ id }) => id))
+    this.unheard = this.knowsVoters ? [] : this.unheard.filter(({ id }) => !names.has(id))
+    const failed = this.unheard.map((member): Member => ({ ...member, status: "dead" }))
+    this.census = new Census([...listed, ...failed], this.forgotten)
   }
 
   get isIdle(): boolean {
