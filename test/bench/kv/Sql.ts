@@ -59,6 +59,19 @@ const withDatabase = (clocks: Engines.Engine["clocks"]): Engines.Engine["clocks"
   return { callers: callers - own, "SQL process": own, ...threads }
 }
 
+const findOwner = async (): Promise<number> => {
+  const open = await Fleet.inTurn(Engines.nodes, (node) => Fleet.metric(node, "shoal_sql_databases"))
+  return open.indexOf(1)
+}
+
+/** A request costs more for each of these that is on another node. */
+const printLayout = async (): Promise<void> => {
+  const { headers } = await Fleet.request(1, "/function/sql", JSON.stringify({ operation: "nothing" }))
+  const caller = String(headers["x-shoal-node"] ?? "n1")
+  const primary = await Store.awaitHolders(Engines.nodes)
+  console.log(`the function runs on ${caller}, its database on n${await findOwner()}, and the primary on n${primary}`)
+}
+
 const measureCosts = async (shoal: Engines.Engine, options: Options): Promise<void> => {
   const postgres = await Engines.onPostgres("postgres-sql", 20)
   for (const engine of [shoal, postgres]) {
@@ -78,6 +91,7 @@ const measureCosts = async (shoal: Engines.Engine, options: Options): Promise<vo
       `${operation} with ${callers} callers costs ${ratio.toFixed(2)} times ${engine.name}'s ${other}, of ${goal}`,
       ratio <= goal
     )
+    await printLayout()
   }
 }
 
@@ -106,11 +120,6 @@ const measureGrowth = async (engine: Engines.Engine, options: Options): Promise<
   const many = await run(10 * fewUsers)
   const [read, insert] = few.map((each, at) => Engines.ratio(many[at], each).toFixed(2))
   console.log(`ten times the rows: a read costs ${read} times as much, and an insert ${insert}`)
-}
-
-const findOwner = async (): Promise<number> => {
-  const open = await Fleet.inTurn(Engines.nodes, (node) => Fleet.metric(node, "shoal_sql_databases"))
-  return open.indexOf(1)
 }
 
 const measureCrash = async ({ megabytes, rounds }: Options): Promise<void> => {
