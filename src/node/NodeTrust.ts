@@ -5,6 +5,7 @@
  * must be shown the proof that its key was removed (see `RemovedKeys`). Incoming traffic never counts. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
+import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
@@ -106,6 +107,16 @@ const listAsFailed = (nodes: ReadonlyArray<Member>): Effect.Effect<void, never, 
     Effect.ignore({ log: "Warn" })
   )
 
+/** Ends the wait for the former peers that the rest of the cluster has not mentioned. A node that has run for long enough
+ * would have listed them as failed, unless they had been forgotten. */
+const settleUnheard = Effect.fnUntraced(function*(former: ReadonlyArray<Member>, unheard: Set<string>) {
+  const { members, self } = yield* (yield* ClusterManager).view
+  const startedAt = members.find(({ id }) => id === self)?.startedAt ?? -Infinity
+  const hasElder = members.some((peer) => peer.role !== undefined && peer.startedAt < startedAt - waitingMs)
+  if (hasElder) unheard.clear()
+  else yield* listAsFailed(former.filter(({ id }) => unheard.has(id)))
+})
+
 const trackJoining = Effect.gen(function*() {
   let isJoining = true
   const { ready } = yield* Membership
@@ -139,11 +150,13 @@ const make = Effect.gen(function*() {
     if (problem !== undefined) yield* Problems.report("trust", problem)
   })
   const enter = (phase: State["phase"]) => Effect.andThen(Effect.sync(() => state.phase = phase), publish)
+  const settling = yield* Effect.forkScoped(
+    unheard.size === 0 && !hadPeers ? Effect.void : Effect.delay(settleUnheard(saved?.nodes ?? [], unheard), waitingMs)
+  )
   const wait = Effect.gen(function*() {
     yield* Effect.delay(enter(hadPeers ? "waiting" : "current"), startingMs)
     if (hadPeers) {
-      yield* Effect.sleep(waitingMs - startingMs)
-      yield* listAsFailed(saved.nodes.filter(({ id }) => unheard.has(id)))
+      yield* Fiber.join(settling)
       yield* enter("isolated")
     }
     return yield* Effect.never

@@ -115,6 +115,11 @@ export const all: ReadonlyArray<Mutant> = [
     "const mayAct = hasLease ||",
     "const mayAct = true ||"
   ]),
+  jobMutant("schedule-waits-for-absent", "shutdown", "resumes", [
+    "schedule/ScheduleRunner",
+    "isOutOfReach === true",
+    "false"
+  ]),
   jobMutant("claim-without-lease", "partition", "once", ["store/Claims", "!(yield* hasMandate)", "false"]),
   jobMutant("takeover-without-lease", "partition", "once", ["store/Sweeper", "(yield* hasMandate)", "true"]),
   jobMutant("any-master-will-do", "partition", "cancelled", ["LeaseSide", `answer === "held"`, "true"]),

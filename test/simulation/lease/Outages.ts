@@ -11,8 +11,9 @@ import { SimCluster } from "../../platform/jobs/store/SimCluster.ts"
 import { Fleet } from "../fleet/Fleet.ts"
 
 /** With `restart`, the node also crashes and returns while it is cut off. With `forget`, it is the only one left.
- * With `rack`, two of five nodes restart together while they are cut off. */
-export const scenes = ["partition", "restart", "forget", "cancel", "rack"] as const
+ * With `rack`, two of five nodes restart together while they are cut off. With `shutdown`, the nodes stop in turn, and the
+ * last one stays away. */
+export const scenes = ["partition", "restart", "forget", "cancel", "rack", "shutdown"] as const
 
 export interface Options {
   readonly seed: number
@@ -75,9 +76,34 @@ const checkRack = (seed: number): ReadonlyArray<string> => {
   }
 }
 
+const checkShutdown = (seed: number): ReadonlyArray<string> => {
+  const fleet = new Fleet(seed)
+  try {
+    fleet.growTo(3)
+    fleet.deploy(1, "beat", "done", { options: { schedules: [{ cron: "*/5 * * * * *" }] } })
+    fleet.world.runFor(12_000)
+    for (const machine of [1, 2, 3]) {
+      fleet.machines.get(machine)?.stop()
+      fleet.world.runFor(6000)
+    }
+
+    const earlier = fleet.runs.length
+    for (const machine of [1, 2]) fleet.machines.get(machine)?.start([1, 2, 3])
+    fleet.world.runFor(30_000)
+    if (fleet.runs.length < earlier + 3) return [`[resumes] seed ${seed}: two of three nodes did not run the schedule`]
+
+    fleet.world.runFor(isolationMs)
+    const { status } = fleet.request(1, "/system/forget", { name: "n3" })
+    return status === 200 ? [] : [`[resumes] seed ${seed}: forgetting the absent node returned ${status}`]
+  } finally {
+    fleet.close()
+  }
+}
+
 export const run = ({ only, seed }: Options): ReadonlyArray<string> => {
   if (only === "cancel") return checkCancellation(seed)
   if (only === "rack") return checkRack(seed)
+  if (only === "shutdown") return checkShutdown(seed)
 
   const fleet = new Fleet(seed)
   const violations: Array<string> = []

@@ -63,7 +63,12 @@ const findBusy = Effect.fnUntraced(function*(runs: ReturnType<typeof ScheduleSta
   const store = yield* JobStore
   const busy = new Set<string>()
   for (const [schedule, time] of runs) {
-    const job = yield* store.get(LiveSchedules.runId(schedule, time))
+    // A run that only an absent node has must not hold up the side with the lease.
+    const job = yield* Effect.catchIf(
+      store.get(LiveSchedules.runId(schedule, time)),
+      ({ isOutOfReach }) => isOutOfReach === true,
+      () => Effect.succeedNone
+    )
     if (Option.exists(job, ({ state }) => !Job.isFinished(state))) busy.add(schedule.key)
   }
   return busy

@@ -16,7 +16,9 @@ import type * as Job from "./Job.ts"
  * only with the same job ID. For every other reason nothing was changed. */
 export class JobStoreError extends Schema.TaggedError<JobStoreError>()("JobStoreError", {
   reason: Schema.Literals(["QueueFull", "DiskFull", "TooLarge", "Unavailable"]),
-  message: Schema.String
+  message: Schema.String,
+  /** Set if no reachable node has the job, but an unreachable one may. */
+  isOutOfReach: Schema.optionalKey(Schema.Boolean)
 }) {}
 
 /** Fail a `take` handler with this error to record `message` as the job's error. If `final` is true, the job becomes

@@ -5,6 +5,7 @@ import type { DiskHealth } from "./DiskHealth.ts"
 import type { JobDisk } from "./JobDisk.ts"
 import type { Handlers, JobPeers } from "./JobPeers.ts"
 import * as JobRecord from "./JobRecord.ts"
+import { JobStoreError } from "./JobStore.ts"
 import type { Repair } from "./Repair.ts"
 import type { Replicator } from "./Replicator.ts"
 import { copies, type Roster } from "./Roster.ts"
@@ -62,7 +63,10 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
 
     const mayBeHidden = unheard.size > 0 || ((yield* peers.hasAbsent) && !(yield* peers.hasLease))
     if (!mayBeHidden) return undefined
-    return yield* unavailable("the job may be stored on nodes that are out of reach; run `shoal doctor` and try again")
+
+    const nodes = unheard.size > 0 ? [...unheard].slice(0, 5).join(", ") : "nodes that are out of reach"
+    const message = `the job may be stored on ${nodes}; try again once they are back`
+    return yield* new JobStoreError({ reason: "Unavailable", message, isOutOfReach: true })
   })
 
   const serveChange: Handlers["JobChange"] = Effect.fnUntraced(function*({ action, id }) {
