@@ -12,7 +12,8 @@ const withStartupError = Lazy.fromImport(() => import("./StartupError.ts"))
 const make = Effect.gen(function*() {
   const gateway = yield* LocalGateway
   const deployer = yield* Deployer
-  const deploy = Effect.fn("Catalog.deploy")(function*({ alias, bundle, env, limits, name, options }: Deployment) {
+  const deploy = Effect.fn("Catalog.deploy")(function*(deployment: Deployment) {
+    const { alias, bundle, env, limits, name, options, startEmpty = false } = deployment
     yield* Effect.annotateCurrentSpan("function", name)
     // The gateway connects just after the node's layers are built.
     yield* gateway.hasConnected.await
@@ -20,7 +21,7 @@ const make = Effect.gen(function*() {
     if (starter === undefined) {
       return yield* new Invalid({ detail: "cannot check the function, because this node has left the cluster" })
     }
-    const request = { alias, bundle, env, limits, name, options, isEmbedded: true }
+    const request = { alias, bundle, env, limits, name, options, startEmpty, isEmbedded: true }
     const { manifest, warnings } = yield* Effect.catch(
       deployer.deploy(request, starter),
       Effect.fnUntraced(function*(error) {

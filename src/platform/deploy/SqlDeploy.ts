@@ -118,9 +118,7 @@ const describeVolume = (name: string, [binding, namespace]: readonly [string, st
   `\`shoal start ${name}\``
 
 /** Rejects a database that workerd could not use, or that would start empty in the place of its D1 data. */
-export const validate = Effect.fnUntraced(function*(
-  request: Omit<Deployment, "bundle"> & { readonly startEmpty?: boolean }
-) {
+export const validate = Effect.fnUntraced(function*(request: Omit<Deployment, "bundle">) {
   const { name, options, startEmpty = false } = request
   const databases = KvNames.databasesOf(request)
   if (options?.workerd !== undefined && !startEmpty) yield* checkMoveToWorkerd(name)

@@ -101,3 +101,15 @@ it.live("runs the admin API's checks, and logs the problems that earlier release
     for (const text of ["the secret LATER is not set", "61", "unknown time zone"]) assert.include(warnings, text)
   }).pipe(Effect.scoped, Effect.provide(Layer.provideMerge(node, Logger.layer([logger]))))
 })
+
+it.live("leaves a renamed binding's keys behind only with startEmpty", () =>
+  Effect.gen(function*() {
+    const file = write("notes.ts", `export default async (_, { OLD }) => new Response(await OLD?.put("a", "1"))`)
+    yield* Deploy.file(file, { options: { kv: { OLD: true } } })
+    yield* call("notes")
+
+    const renamed = { options: { kv: { NEW: true } } } as const
+    assert.include((yield* Effect.flip(Deploy.file(file, renamed))).message, "would take the place of")
+    const { options } = yield* Deploy.file(file, { ...renamed, startEmpty: true })
+    assert.deepStrictEqual(options?.kv, { NEW: true })
+  }).pipe(Effect.scoped, Effect.provide(Layer.provideMerge(node, Logger.layer([])))))
