@@ -50,6 +50,11 @@ export class Lane<Head extends { readonly _tag: string }, Result extends { reado
     this.#isClosed = true
   }
 
+  /** The operations that have the same key keep their order. */
+  protected keyOf(operation: Head): string | undefined {
+    return operation._tag !== "Get" && "key" in operation ? String(operation.key) : undefined
+  }
+
   send(operation: Head, value: Uint8Array, done: (result: Result | Operations.Failure) => void, units = 1): void {
     if (this.#isClosed) return
     if (this.#queued.length >= maxQueued) {
@@ -57,7 +62,7 @@ export class Lane<Head extends { readonly _tag: string }, Result extends { reado
       return done(Operations.failure("overloaded", message))
     }
 
-    const key = operation._tag !== "Get" && "key" in operation ? String(operation.key) : undefined
+    const key = this.keyOf(operation)
     const head = this.#prefix + JSON.stringify(operation).slice(1)
     const settle: Pending["settle"] = (result) => {
       if (this.#isClosed) return

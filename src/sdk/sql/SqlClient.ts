@@ -31,6 +31,10 @@ class QueryLane extends Lane<SqlLink.Query, Result> {
     )
   }
 
+  protected override keyOf({ namespace }: SqlLink.Query): string {
+    return namespace
+  }
+
   override take(now: number): ReadonlyArray<Request> {
     const taken = this.#sentWrites.size === 0 ? super.take(now) : []
     for (const { value } of taken) if (this.#writes.has(value)) this.#sentWrites.add(value)

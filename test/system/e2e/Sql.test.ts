@@ -59,6 +59,22 @@ it("migrates before it serves, and opens the database on one node", async () => 
   expect((await Promise.all(["n1", "n2", "n3"].map(countOpen))).sort((a, b) => a - b)).toEqual([0, 0, 1])
 })
 
+it("runs an instance's queries in the order of their calls, whatever their size and number", async () => {
+  const code = `export default async (request, { DB }) => {
+    const { count, size } = await request.json()
+    await DB.exec("DROP TABLE IF EXISTS calls; CREATE TABLE calls (n)")
+    const insert = DB.prepare("INSERT INTO calls SELECT ? WHERE length(?) > 0")
+    await Promise.all(Array.from({ length: count }, (_, n) => insert.bind(n, "x".repeat(n % 3 ? 1 : size)).run()))
+    return Response.json(await DB.prepare("SELECT count(*) AS n FROM calls WHERE n = rowid - 1").first("n"))
+  }`
+  const settings = JSON.stringify({ sql: ["DB"], placement: "local", limits: { timeoutMs: 60_000 } })
+  await deploy(site.write("ordered", { "function.json": settings, "index.js": code }))
+  for (const node of ["n1", "n2", "n3", "n1", "n2", "n3"]) {
+    expect(await site.cluster.node(node).json("/function/ordered", { count: 30, size: 1_000_000 })).toBe(30)
+  }
+  expect(await site.cluster.node("n1").json("/function/ordered", { count: 12_000, size: 1 })).toBe(12_000)
+})
+
 it("stops a deploy at a failed or edited migration, and changes nothing", async () => {
   const bad = { "0002_a.sql": "DELETE FROM notes", "0003_b.sql": "ALTER TABLE missing ADD x" }
   const folder = write(bad)

@@ -22,6 +22,7 @@ export interface Options {
 interface Position {
   readonly seq: number | Promise<number | SqlLink.Failure>
   readonly at: number
+  isPending: boolean
 }
 
 /** An older position is read again, because a retry could not reach back to it in a busy database. */
@@ -48,17 +49,22 @@ export class Caller {
     this.#options = options
   }
 
-  #note(namespace: string, seq: Position["seq"]): Position["seq"] {
-    Bounded.set(this.#positions, namespace, { seq, at: this.#options.clock.now() }, maxPositions)
-    return seq
+  /** Keeps a position that is being read, or later requests would overtake those that are waiting for it. */
+  #note(namespace: string, seq: number): void {
+    if (this.#positions.get(namespace)?.isPending === true) return
+    Bounded.set(this.#positions, namespace, { seq, at: this.#options.clock.now(), isPending: false }, maxPositions)
   }
 
   #findSeq(namespace: string): Position["seq"] {
     const { clock, readSeq } = this.#options
     const known = this.#positions.get(namespace)
-    return known !== undefined && clock.now() < known.at + freshMs
-      ? known.seq
-      : this.#note(namespace, readSeq(namespace))
+    if (known !== undefined && (known.isPending || clock.now() < known.at + freshMs)) return known.seq
+
+    const seq = readSeq(namespace)
+    const position = { seq, at: clock.now(), isPending: true }
+    void seq.then(() => position.isPending = false)
+    Bounded.set(this.#positions, namespace, position, maxPositions)
+    return seq
   }
 
   #cancel(namespace: string, id: string): void {
@@ -84,7 +90,7 @@ export class Caller {
       const reply = typeof after === "number"
         ? await send(request, { id, kind, after, isRetry })
         : SqlLink.failure("overloaded", after.message)
-      if (reply._tag !== "Failure" && kind !== "upload") void this.#note(namespace, reply.seq)
+      if (reply._tag !== "Failure" && kind !== "upload") this.#note(namespace, reply.seq)
       if (reply._tag === "Done") return reply
 
       const failure = reply._tag === "Outdated" ? outdated : reply

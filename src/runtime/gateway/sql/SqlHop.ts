@@ -1,5 +1,5 @@
 /** Carries attempts to the nodes that own their databases. Those of one turn share a stream of the data connection, which
- * ends with the last reply. */
+ * ends with the last reply. A database's queries arrive in the order in which they were sent. */
 import * as KvNames from "../../../contract/protocol/KvNames.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
 import type { MuxStream } from "../../../contract/protocol/MuxStream.ts"
@@ -18,6 +18,9 @@ interface Batch {
   /** By the IDs of the frames. */
   readonly waiting: Map<number, (reply: SqlLink.Reply) => void>
 }
+
+/** A later stream can overtake one that carries more than this. */
+const maxOrderedBytes = 16 * 1024
 
 const readFrom = (
   stream: MuxStream,
@@ -38,7 +41,10 @@ const fail = ({ waiting }: Batch, failure: SqlLink.Failure): void => {
 
 export class Sender {
   readonly #peers: Pick<PeerPool, "open">
+  /** By line. The queries for one database on one owner form a line, and any other attempt has its own. */
   readonly #unsent = new Map<string, Batch>()
+  /** The lines that are waiting for the end of a large batch. */
+  readonly #held = new Set<string>()
   /** Cancels each batch that a peer has. */
   readonly #sent = new Map<Batch, () => void>()
 
@@ -47,12 +53,11 @@ export class Sender {
   }
 
   send(owner: Link.NodeRef, { body, namespace }: SqlLink.Request, attempt: SqlLink.Attempt): Promise<SqlLink.Reply> {
-    if (this.#unsent.size === 0) setImmediate(this.#flush)
-    const { frames, waiting } = this.#unsent.getOrInsertComputed(owner.id, () => ({
-      owner,
-      frames: [],
-      waiting: new Map()
-    }))
+    const line = `${owner.id} ${attempt.kind === "query" ? namespace : attempt.id + attempt.kind}`
+    const { frames, waiting } = this.#unsent.getOrInsertComputed(line, () => {
+      setImmediate(() => this.#flush(line))
+      return { owner, frames: [], waiting: new Map() }
+    })
     const id = frames.length
     frames.push({ id, head: JSON.stringify({ namespace, attempt }), value: body })
     return new Promise((resolve) => waiting.set(id, resolve))
@@ -60,23 +65,38 @@ export class Sender {
 
   /** Lets the attempts that a peer has go elsewhere. */
   abandon(node: string): void {
+    for (const [line, batch] of this.#unsent) {
+      if (batch.owner.id !== node) continue
+      this.#unsent.delete(line)
+      fail(batch, SqlLink.failure("overloaded", `the node ${node} is unreachable`))
+    }
     for (const [{ owner }, cancel] of this.#sent) if (owner.id === node) cancel()
   }
 
-  readonly #flush = (): void => {
-    for (const batch of this.#unsent.values()) {
-      this.#peers.open(batch.owner, Hop.sql, (stream) => this.#use(batch, stream))
+  #flush(line: string): void {
+    const batch = this.#unsent.get(line)
+    if (batch === undefined || this.#held.has(line)) return
+
+    this.#unsent.delete(line)
+    const isLarge = batch.frames.reduce((bytes, { value }) => bytes + value.length, 0) > maxOrderedBytes
+    if (isLarge) this.#held.add(line)
+    const onEnd = (): void => {
+      if (isLarge && this.#held.delete(line)) this.#flush(line)
     }
-    this.#unsent.clear()
+    this.#peers.open(batch.owner, Hop.sql, (stream) => this.#use(batch, stream, onEnd))
   }
 
-  #use(batch: Batch, stream: MuxStream | undefined): void {
+  #use(batch: Batch, stream: MuxStream | undefined, onEnd: () => void): void {
     const { frames, owner, waiting } = batch
-    if (stream === undefined) return fail(batch, SqlLink.failure("overloaded", `the node ${owner.id} is unreachable`))
+    if (stream === undefined) {
+      fail(batch, SqlLink.failure("overloaded", `the node ${owner.id} is unreachable`))
+      return onEnd()
+    }
 
     const end = (): void => {
-      this.#sent.delete(batch)
+      if (!this.#sent.delete(batch)) return
       if (waiting.size > 0) fail(batch, SqlLink.failure("unavailable", `the connection to the node ${owner.id} failed`))
+      onEnd()
     }
     const cancel = (): void => {
       stream.cancel()
