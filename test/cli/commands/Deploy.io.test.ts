@@ -65,6 +65,8 @@ afterAll(() => fs.rmSync(folder, { recursive: true, force: true }))
 const run = Effect.fnUntraced(function*(paths: ReadonlyArray<string>, more: Partial<Deploy.DeployFlags> = {}) {
   const { printed, session } = Sessions.make()
   const flags: Deploy.DeployFlags = {
+    key: undefined,
+    keyFile: undefined,
     paths,
     name: undefined,
     env: [],

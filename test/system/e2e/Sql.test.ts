@@ -255,4 +255,6 @@ it("gives a preview an empty database, guards a renamed binding, and limits a to
   const env = { SHOAL_TOKEN: JSON.parse(created).token }
   const attempt = async (name: string) => (await site.attempt(["sql", "query", name, "SELECT 1"], { env })).code
   expect([await attempt("sql.orders"), await attempt("notes/sql.DB")]).toEqual([0, 1])
+  const { stderr } = await site.attempt(["deploy", write({ "0001_notes.sql": first }), "--dry-run"], { env })
+  expect(stderr).toContain("the migrations of notes/sql.DB were not checked")
 })
