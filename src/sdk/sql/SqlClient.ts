@@ -3,7 +3,7 @@ import type * as KvLink from "../../contract/protocol/KvLink.ts"
 import type * as SqlLink from "../../contract/protocol/SqlLink.ts"
 import { Lane } from "../kv/Client.ts"
 import type { Credentials, Request } from "../kv/Connection.ts"
-import type * as Operations from "../kv/Operations.ts"
+import * as Operations from "../kv/Operations.ts"
 import * as Binding from "./Binding.ts"
 import type { Database } from "./Database.ts"
 import { type Code, SqlError } from "./SqlError.ts"
@@ -15,6 +15,11 @@ type Result = KvLink.Found | SqlLink.Failure | Operations.Failure
 /** A wrong guess only changes when a query is sent. */
 const isSelect = ([sql]: SqlLink.Statement): boolean => /^\s*select\b/i.test(sql)
 
+const isOutage = (result: Result): boolean =>
+  result._tag === "Failure" && (result.reason === "unavailable" || result.reason === "overloaded")
+
+const unsent = Operations.failure("overloaded", "the query was not sent, because the database is not responding")
+
 /** A database starts nothing while it commits. So the queries behind a write wait here, and then share one commit with
  * those that follow from its result. */
 class QueryLane extends Lane<SqlLink.Query, Result> {
@@ -25,7 +30,8 @@ class QueryLane extends Lane<SqlLink.Query, Result> {
     if (isWrite) this.#writes.add(body)
     return new Promise((resolve) =>
       this.send(head, body, (result) => {
-        this.#sentWrites.delete(body)
+        // Otherwise, the held queries would each wait out the outage in turn, and apply long after their calls.
+        if (this.#sentWrites.delete(body) && isOutage(result)) this.fail(unsent)
         resolve(result)
       })
     )

@@ -29,3 +29,23 @@ it("holds a query only behind a write to its own database, and keeps the order",
   await Promise.all(running)
   expect(seen.slice(4)).toEqual(["INSERT held", "SELECT held"])
 })
+
+it("never sends the queries behind a write that an outage has ended", async () => {
+  const seen: Array<string> = []
+  const outage = Promise.withResolvers<void>()
+  await using world = await KvWorld.make({
+    query: async ({ body }) => {
+      seen.push(JSON.parse(Buffer.from(body).toString())[0][0])
+      await outage.promise
+      return { _tag: "Failure", reason: "unavailable", message: "no owner responds" }
+    }
+  })
+  const db = new SqlClient(await world.instance("app", { DB: "./sql.DB" })).open("DB")
+  const run = (sql: string) => db.exec(sql).catch(({ code }) => code)
+
+  const first = run("INSERT first")
+  await expect.poll(() => seen).toEqual(["INSERT first"])
+  const held = run("INSERT held")
+  outage.resolve()
+  expect([await first, await held, seen]).toEqual(["unavailable", "overloaded", ["INSERT first"]])
+})

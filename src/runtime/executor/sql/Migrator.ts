@@ -47,7 +47,8 @@ export const findFilledTable = (connection: Connection, plans: ReadonlyArray<Sql
     .find((name) => connection.execute([`SELECT 1 FROM ${Script.quoteName(name)} LIMIT 1`]).rows.length > 0)
 
 const describeEdit = (name: string): string =>
-  `the migration ${name} differs from the one that was applied under that name. Put the change in a new file, or ` +
+  `the migration ${name} differs from the one that was applied under that name. In \`shoal dev\`, restart it. ` +
+  `Otherwise, put the change in a new file, or ` +
   `pass --mark-applied ${name} if the database needs no change`
 
 /** Throws unless it is clear which migrations the database lacks. */
