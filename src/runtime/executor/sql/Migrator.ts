@@ -48,8 +48,7 @@ export const findFilledTable = (connection: Connection, plans: ReadonlyArray<Sql
 
 const describeEdit = (name: string): string =>
   `the migration ${name} differs from the one that was applied under that name. In \`shoal dev\`, restart it. ` +
-  `Otherwise, put the change in a new file, or ` +
-  `pass --mark-applied ${name} if the database needs no change`
+  `Otherwise, put the change in a new file, or pass --mark-applied ${name} if the database needs no change`
 
 /** Throws unless it is clear which migrations the database lacks. */
 const listSteps = (connection: Connection, plan: SqlLink.Plan): ReadonlyArray<Step> => {
