@@ -49,7 +49,9 @@ const echoDatabase = async ({ namespace }: SqlLink.Request): Promise<SqlLink.Don
   value: Buffer.from(namespace)
 })
 
-export const make = async ({ query = echoDatabase } = {}) => {
+export const make = async (
+  { query = echoDatabase }: Partial<Pick<ConstructorParameters<typeof KvAccess>[0], "query">> = {}
+) => {
   const [link, control] = Channel.pair<ControlApi, GatewayApi>(setImmediate)
   const clock = await SimulatedClock.make()
   const logs: Array<unknown> = []
