@@ -90,7 +90,8 @@ export const load = (id: string): Promise<string> => {
 export const plugin: Plugin = {
   name: "shoal-contents",
   transform: {
-    filter: { code: /\bwith\s*:?\s*\{/ },
+    // Skips "with {@link" in comments. Parsing Effect's largest modules takes longer than bundling them.
+    filter: { code: /\bwith\s*:?\s*\{(?:[^@]|$)/ },
     handler: (source, id) => {
       const code = mark(source, id)
       return code === undefined ? null : { code, map: null }

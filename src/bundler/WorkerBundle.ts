@@ -256,6 +256,8 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
     cwd: Path.dirname(entry),
     platform: "node",
     external: isBuiltin,
+    // Otherwise, `import { Effect } from "effect"` compiles every module of the package.
+    experimental: { lazyBarrel: true },
     plugins: [
       generated !== undefined && generatedModules(generated),
       externals(entry, external, unbundled),
