@@ -73,7 +73,12 @@ export const dev = Command.make("dev", {
     Argument.variadic(),
     Argument.withDescription("Functions or projects to deploy and watch; by default, any project in this directory")
   ),
-  nodes: text({ flag: "nodes", metavar: "N", description: "Number of nodes, 1 to 32", default: "3" }),
+  nodes: text({
+    flag: "nodes",
+    metavar: "N",
+    description: "Number of nodes, 1 to 32",
+    default: "1, or 3 with --upgrade"
+  }),
   port: text({
     flag: "port",
     metavar: "PORT",
@@ -106,7 +111,7 @@ export const dev = Command.make("dev", {
   ...keyFlags,
   json: toggle("json", "Print JSON, one object per line")
 }, (flags) => loadAndRun(() => import("../dev/Dev.ts"), ({ dev }) => dev(flags))).pipe(
-  Command.withDescription("Run a local cluster, and redeploy functions when their files change"),
+  Command.withDescription("Run functions locally, and redeploy them when their files change"),
   Command.withExamples([{ command: "shoal dev --nodes 5 hello.ts" }, { command: "shoal dev --upgrade" }])
 )
 

@@ -154,7 +154,7 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
 const optionsOf = (flags: DevFlags, projects: ReadonlyArray<string>) =>
   Effect.gen(function*() {
     const isDebugged = flags.inspect === true || flags.inspectPort !== undefined
-    const count = yield* parseInteger("--nodes", flags.nodes ?? (isDebugged ? "1" : "3"), 1, maxNodes)
+    const count = yield* parseInteger("--nodes", flags.nodes ?? (flags.upgrade && !isDebugged ? "3" : "1"), 1, maxNodes)
     if (isDebugged && count > 1) {
       return yield* new UsageError({ message: "--inspect: a debugger attaches to one instance, so leave out --nodes" })
     }
