@@ -1,5 +1,5 @@
 import { expect, it } from "@effect/vitest"
-import { findConflict } from "../../src/contract/options/LocalPlacement.ts"
+import { findConflict, isLocal } from "../../src/contract/options/LocalPlacement.ts"
 
 it.for(
   [
@@ -11,3 +11,13 @@ it.for(
   expect(findConflict("shop", { ...options, placement: "local" })).toContain(cause)
   expect(findConflict("shop", { ...options, placement: "auto" })).toBeUndefined()
 })
+
+it.for(
+  [
+    [{}, false],
+    [{ placement: "local" }, true],
+    [{ group: "shop" }, true],
+    [{ group: "shop", placement: "auto" }, false],
+    [{ group: "shop", affinity: "cookie" }, false]
+  ] as const
+)("decides whether %j is local", ([options, expected]) => expect(isLocal(options)).toBe(expected))

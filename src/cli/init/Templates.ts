@@ -115,7 +115,7 @@ export const all: Readonly<Record<Name, Template>> = {
       "test/visits.test.ts": ProjectTemplate.test,
       ...packageFiles("node --test")
     },
-    fields: { placement: "local", groupChecks: "sampled" },
+    fields: {},
     hasTests: true,
     member: "visits"
   },

@@ -67,8 +67,12 @@ export const flags = {
   affinity: one("affinity KIND", "Pin each session to one instance: cookie or header:NAME"),
   singleInstance: toggle("single-instance", "Run a single instance across the cluster"),
   group: one("group NAME", "Share an instance with the other handlers in this group, which must trust each other"),
-  groupChecks: one("group-checks MODE", "How often a group checks its shared objects: strict or sampled", "strict"),
-  placement: one("placement auto|local", "With local, run an instance on each node that gets calls", "auto"),
+  groupChecks: one("group-checks MODE", "How often a group checks its shared objects: strict or sampled"),
+  placement: one(
+    "placement auto|local",
+    "With local, run an instance on each node that gets calls",
+    "auto, or local in a group"
+  ),
   jobAttempts: one("job-attempts N", "Maximum attempts before a job is marked as dead", `${jobs.attempts}`),
   jobBackoff: one(
     "job-backoff DURATION",

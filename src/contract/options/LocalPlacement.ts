@@ -7,6 +7,12 @@ const findObstacle = ({ affinity, singleInstance, volumes }: Options): string | 
   return affinity === undefined ? undefined : "--affinity chooses the node for each session"
 }
 
+/** A grouped copy costs little memory, so a group is local by default. */
+export const isLocal = (options: Options = {}): boolean =>
+  options.placement === undefined
+    ? options.group !== undefined && findObstacle(options) === undefined
+    : options.placement === "local"
+
 /** Returns the error for a version whose other settings rule out its local placement. */
 export const findConflict = (name: string, options: Options = {}): string | undefined => {
   const obstacle = options.placement === "local" ? findObstacle(options) : undefined

@@ -94,9 +94,9 @@ export const Options = Schema.Struct({
   singleInstance: Schema.optionalKey(Schema.Literal(true)),
   /** Handlers with the same group share an instance on each node. */
   group: Schema.optionalKey(Group),
-  /** With `sampled`, a group looks less often for the version's changes to shared objects. */
+  /** A group looks for the version's changes to shared objects more often with `strict`, and less with `sampled`. */
   groupChecks: Schema.optionalKey(Schema.Literals(["strict", "sampled"])),
-  /** With `local`, each node that gets calls for the version starts an instance. */
+  /** With `local`, each node that gets calls for the version starts an instance. It is a group's default. */
   placement: Schema.optionalKey(Schema.Literals(["auto", "local"])),
   /** The project that owns the function. Only a project deploy sets it, and other deploys keep it. */
   project: Schema.optionalKey(Owner),

@@ -130,12 +130,12 @@ export const Direct = Schema.Struct(
     group: field(stored.group, "Shares an instance with the other handlers in this [group](groups.md).", "group"),
     groupChecks: field(
       stored.groupChecks,
-      "How often its group [checks shared objects](groups.md#make-a-group-fast).",
+      "How often its group [checks shared objects](groups.md#what-can-still-cross).",
       "groupChecks",
-      { text: "strict" }
+      { text: "four times a second" }
     ),
     placement: field(stored.placement, "Selects [where it runs](scaling.md#local-placement).", "placement", {
-      text: "auto"
+      text: "local in a group, and otherwise auto"
     }),
     jobs: field(Jobs, "The settings of [background jobs](jobs.md#retries-and-dead-letters)."),
     keepPrefix: field(

@@ -296,8 +296,8 @@ export interface StartHead {
   readonly memoryMb: number
   /** Whether the stream's body is an entry of the `CompileCache`. The response's body may then be a new entry. */
   readonly isCached?: boolean
-  /** Whether its `groupChecks` option is `sampled`. */
-  readonly isSampled?: boolean
+  /** Its `groupChecks` option. */
+  readonly checks?: "sampled" | "strict" | undefined
 }
 
 /** Returns the temporary directory of the worker that listens on `socketPath`. */

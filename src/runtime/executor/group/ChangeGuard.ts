@@ -3,7 +3,7 @@
  * Changes through a `View`, an accessor of `Overrides` or `Object.defineProperty` are intercepted. Any other is found by
  * comparing the shared objects with their `Snapshot`. A comparison is expensive, so the guard only runs one
  * around each load, between two members as often as a budget allows, and within `intervalMs` of any member's code. It
- * runs none between two members that have chosen sampled checks, and have run clean.
+ * runs none between two members that have run clean, unless one has chosen strict checks.
  *
  * Invariants: M5 (three timers, and none while no member runs). */
 import * as FunctionScope from "../guest/FunctionScope.ts"
@@ -18,9 +18,9 @@ import * as Snapshot from "./Snapshot.ts"
 import * as Starvation from "./Starvation.ts"
 
 const intervalMs = 250
-/** The interval while only trusted members run. */
+/** The interval while only trusted members with sampled checks run. */
 const sampledIntervalMs = 1000
-/** A member with sampled checks is trusted once this many comparisons after its load have found nothing. */
+/** A member without strict checks is trusted once this many comparisons after its load have found nothing. */
 const cleanChecks = 3
 /** Lets the node send a response before a comparison competes with it for a core. */
 const idleMs = 2
@@ -87,8 +87,9 @@ export class ChangeGuard {
     this.#latest = member
     this.#suspects[member.id] ??= member
 
-    const ms = isTrusted ? sampledIntervalMs : intervalMs
-    if (this.#schedule(ms, this.#checkEarly) && !isTrusted) this.#budget.earn(now())
+    const isSampled = isTrusted && member.start.checks === "sampled"
+    const isNew = this.#schedule(isSampled ? sampledIntervalMs : intervalMs, this.#checkEarly)
+    if (isNew && !isSampled) this.#budget.earn(now())
   }
 
   /** Call it when a member responds. The comparison that the next call would have to wait for then runs while the process
@@ -157,7 +158,7 @@ export class ChangeGuard {
   }
 
   #trusts({ cleanChecks: count, start }: GroupedFunction.GroupedFunction): boolean {
-    return start.isSampled === true && count >= cleanChecks && !this.#budget.isSearching
+    return start.checks !== "strict" && count >= cleanChecks && !this.#budget.isSearching
   }
 
   /** Returns false if a timer with this interval is already running. */

@@ -16,8 +16,8 @@ export class Locality {
   #calls = 0
   #callsBefore = 0
 
-  constructor(placement: "auto" | "local" | undefined) {
-    this.isLocal = placement === "local"
+  constructor(isLocal: boolean) {
+    this.isLocal = isLocal
   }
 
   /** Whether visitors of this node need its instance, given the round trip to the nearest other one. */

@@ -5,6 +5,7 @@
  *
  * Invariants: M5 (the queue and instances are bounded), F1 (every queued call is run or handed back to the pool's
  * `Owner`). */
+import * as LocalPlacement from "../../../contract/options/LocalPlacement.ts"
 import type * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
 import * as Versions from "../../../platform/stored/Versions.ts"
@@ -101,7 +102,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   constructor(manifest: Link.Version, owner: Owner<Call>, peers: Peers) {
     super(manifest, owner)
     this.#owner = owner
-    this.locality = new Locality(manifest.options?.placement)
+    this.locality = new Locality(LocalPlacement.isLocal(manifest.options))
     this.isSticky = this.isPinned || manifest.options?.affinity !== undefined
     this.#concurrency = ScalingPolicy.concurrencyLimit(manifest.limits, 0)
     this.policy = ScalingPolicy.make(owner.now())

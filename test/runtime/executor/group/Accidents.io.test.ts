@@ -1,5 +1,6 @@
 /** A member gets neither its neighbor's secrets nor its neighbor's changes by accident. */
 import { assert, describe, it } from "@effect/vitest"
+import { setTimeout as sleep } from "node:timers/promises"
 import * as Executor from "../../../../src/contract/protocol/Executor.ts"
 import { waitUntil } from "../../../tools/Waiting.ts"
 import { evaluate, evaluator, makeFixture, modes, send } from "./Members.ts"
@@ -157,6 +158,18 @@ describe("A change to a shared object", () => {
     assert.deepStrictEqual([await evaluate(b, "calls"), reasons()], [1, []])
     await evaluate(a, `require("os").setPriority(19)`)
     await waitUntil("it moves out", () => reasons().includes("a: it calls os.setPriority"))
+  })
+
+  it("is found and undone between two members without options", async () => {
+    const { pool, reasons, write } = await openPair()
+    const start = (name: string) => pool.start(write(evaluator, { name, options: { group: "g" } }))
+    const [author, neighbor] = [await start("c"), await start("d")]
+    for (let round = 0; round < 4; round++) for (const member of [author, neighbor]) await evaluate(member, "0")
+    await sleep(300)
+
+    await evaluate(author, "Object.prototype.leak = 1")
+    await waitUntil("it moves out", () => reasons().includes("c: it changes Object.prototype.leak"))
+    assert.strictEqual(await evaluate(neighbor, "({}).leak"), null)
   })
 
   it("is found with sampled checks too, and never reaches a strict neighbor", async () => {

@@ -47,7 +47,7 @@ export const makeFixture = () => {
     }
     onTestFinished(() => pool.close())
     const write = (code = evaluator, changes: Partial<Executor.StartSpec> = {}) =>
-      folder.write(code, { options: { group: "g" }, ...changes })
+      folder.write(code, { options: { group: "g", groupChecks: "strict" }, ...changes })
     return {
       pool,
       log,
