@@ -5,7 +5,6 @@
  * must be shown the proof that its key was removed (see `RemovedKeys`). Incoming traffic never counts. */
 import * as Context from "effect/Context"
 import * as Effect from "effect/Effect"
-import * as Fiber from "effect/Fiber"
 import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Queue from "effect/Queue"
@@ -150,13 +149,12 @@ const make = Effect.gen(function*() {
     if (problem !== undefined) yield* Problems.report("trust", problem)
   })
   const enter = (phase: State["phase"]) => Effect.andThen(Effect.sync(() => state.phase = phase), publish)
-  const settling = yield* Effect.forkScoped(
-    unheard.size === 0 && !hadPeers ? Effect.void : Effect.delay(settleUnheard(saved?.nodes ?? [], unheard), waitingMs)
-  )
+  const settle = settleUnheard(saved?.nodes ?? [], unheard)
+  if (unheard.size > 0) yield* Background.once("absent peers", Effect.delay(settle, waitingMs))
   const wait = Effect.gen(function*() {
     yield* Effect.delay(enter(hadPeers ? "waiting" : "current"), startingMs)
     if (hadPeers) {
-      yield* Fiber.join(settling)
+      yield* Effect.delay(settle, waitingMs - startingMs)
       yield* enter("isolated")
     }
     return yield* Effect.never
