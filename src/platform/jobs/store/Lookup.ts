@@ -64,8 +64,8 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
     const mayBeHidden = unheard.size > 0 || ((yield* peers.hasAbsent) && !(yield* peers.hasLease))
     if (!mayBeHidden) return undefined
 
-    const nodes = unheard.size > 0 ? [...unheard].slice(0, 5).join(", ") : "nodes that are out of reach"
-    const message = `the job may be stored on ${nodes}; try again once they are back`
+    const names = unheard.size > 0 ? ` (${[...unheard].slice(0, 5).join(", ")})` : ""
+    const message = `the job may be stored on nodes that are out of reach${names}; try again once they are back`
     return yield* new JobStoreError({ reason: "Unavailable", message, isOutOfReach: true })
   })
 
