@@ -331,6 +331,8 @@ export interface Executor {
   readonly memory?: Memory
   /** Set while the node is short of CPU: the share of their runnable time that its threads wait for a core. */
   readonly cpuShortage?: number | undefined
+  /** Whether another instance would get a core. It is `measuring` until it has been asked for a moment. */
+  judgeCores?(): "busy" | "idle" | "measuring"
   /** Deletes the compiled code of all other versions. */
   retainCompiled?(versions: ReadonlyArray<Pick<StartSpec, "name" | "version">>): Promise<void>
   /** The versions that run outside their group. */

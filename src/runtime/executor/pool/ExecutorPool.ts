@@ -14,6 +14,7 @@ import type * as Group from "../../../contract/protocol/Group.ts"
 import * as SqlLink from "../../../contract/protocol/SqlLink.ts"
 import * as Clock from "../../../os/Clock.ts"
 import type { CpuClock } from "../../../os/process/CpuClock.ts"
+import * as IdleCores from "../../../os/process/IdleCores.ts"
 import * as Memory from "../../../os/process/Memory.ts"
 import * as Control from "../channel/Control.ts"
 import type { Sandboxes } from "../sandbox/Sandboxes.ts"
@@ -106,6 +107,7 @@ export class ExecutorPool implements Executor.Executor {
   readonly memory: MemoryBudget
   onWork: Executor.Executor["onWork"]
   groupListener: Group.Listener | undefined
+  readonly #idleCores = new IdleCores.IdleCores()
   readonly #settings: Settings
   readonly #clock: Clock.Clock
   readonly #limit: InstanceLimit
@@ -188,6 +190,10 @@ export class ExecutorPool implements Executor.Executor {
 
   get bootFailure(): string | undefined {
     return this.#spares.lastFailure
+  }
+
+  judgeCores(): IdleCores.Verdict {
+    return this.#idleCores.judge(performance.now())
   }
 
   get cpuShortage(): number | undefined {

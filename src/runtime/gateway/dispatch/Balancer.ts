@@ -15,7 +15,11 @@ import * as RouteCache from "./RouteCache.ts"
 const settleMs = 200
 /** How long to wait for a node to start the version. The same node is not asked again during this time. */
 const attemptMs = 10_000
+/** A node without an idle core may have one soon. */
+const busyMs = 1000
 const prewarmAttempts = 3
+
+export type Prewarmed = "busy" | "refused" | "warm"
 
 export interface Options {
   readonly self: string
@@ -31,7 +35,7 @@ interface LocalPool {
   readonly load: ScalingPolicy.Load
   readonly policy: ScalingPolicy.ScalingPolicy
   readonly scaleLimit: number
-  readonly warmTo: (count: number, reason: "spread") => Promise<void>
+  readonly prewarm: (needsCore: boolean) => Promise<Prewarmed>
 }
 
 export class Balancer {
@@ -41,7 +45,7 @@ export class Balancer {
   calledAt = -Infinity
   readonly #options: Options
   readonly #pool: LocalPool
-  /** When each node was asked to start the version. */
+  /** When each node that was asked to start the version may be asked again. */
   readonly #attempts = new Map<string, number>()
   #latest: ScalingPolicy.Load | undefined
   #picked: Link.NodeRef | undefined
@@ -99,13 +103,13 @@ export class Balancer {
   /** Starts one instance, on the first of a few nodes that has room. */
   async prewarm(): Promise<void> {
     for (const id of this.#rank([...this.#listHealthy(), this.#options.self]).slice(0, prewarmAttempts)) {
-      if (await this.#start(id, 1)) return
+      if (await this.#start(id) === "warm") return
     }
   }
 
   /** Discards expired state, and scales out if the nodes that run the version are saturated. */
   sweep(now: number): void {
-    for (const [id, at] of this.#attempts) if (now - at > attemptMs) this.#attempts.delete(id)
+    for (const [id, until] of this.#attempts) if (now > until) this.#attempts.delete(id)
     for (const [id, { at, inflight }] of this.reports) {
       if (inflight === 0 && now - at > attemptMs) this.reports.delete(id)
     }
@@ -153,24 +157,30 @@ export class Balancer {
       .slice(0, count)
     this.#pausedUntil = now + attemptMs
     const instances = ScalingPolicy.instancesPerNode(loads, { limit: scaleLimit, nodes: count })
-    const started = await Promise.all(chosen.map((id) => this.#start(id, instances)))
+    const outcomes = await Promise.all(chosen.map(async (id) => {
+      const outcome = await this.#start(id, instances)
+      if (outcome === "busy") this.#attempts.set(id, this.#options.now() + busyMs)
+      return outcome
+    }))
     // Wait longer after a failed start, because the version may fail to start on every node.
-    this.#pausedUntil = this.#options.now() + (started.includes(false) ? 10 * settleMs : settleMs)
+    this.#pausedUntil = this.#options.now() + (outcomes.includes("refused") ? 10 * settleMs : settleMs)
   }
 
-  #start(id: string, instances: number): Promise<boolean> {
+  /** Only a scale-out has a number of instances. */
+  #start(id: string, instances?: number): Promise<Prewarmed> {
     const { now, peers, routes } = this.#options
     const { version } = this.#pool.manifest
-    this.#attempts.set(id, now())
+    this.#attempts.set(id, now() + attemptMs)
     const node = peers.find(id)
-    if (node === undefined) return this.#pool.warmTo(1, "spread").then(() => this.#pool.load.instances > 0)
+    if (node === undefined) return this.#pool.prewarm(instances !== undefined)
     return new Promise((done) =>
       peers.open(node, Hop.encodePrewarm(version, instances), (stream) => {
-        if (stream === undefined) return done(false)
-        stream.onError = stream.onCancel = () => done(false)
+        if (stream === undefined) return done("refused")
+        stream.onError = (code) => done(code === Hop.prewarmCode("busy") ? "busy" : "refused")
+        stream.onCancel = () => done("refused")
         stream.onEnd = () => {
           RouteCache.add(routes, version, node, now())
-          done(true)
+          done("warm")
         }
         stream.end()
       })

@@ -8,8 +8,10 @@
 import * as LocalPlacement from "../../../contract/options/LocalPlacement.ts"
 import type * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
+import * as Clock from "../../../os/Clock.ts"
+import * as IdleCores from "../../../os/process/IdleCores.ts"
 import * as Versions from "../../../platform/stored/Versions.ts"
-import { Balancer, type Options as BalancerOptions } from "../dispatch/Balancer.ts"
+import { Balancer, type Options as BalancerOptions, type Prewarmed } from "../dispatch/Balancer.ts"
 import type * as DispatchState from "../dispatch/DispatchState.ts"
 import * as FunctionIndex from "../dispatch/FunctionIndex.ts"
 import * as Lifetime from "../dispatch/Lifetime.ts"
@@ -43,6 +45,8 @@ interface QueuedCall {
   /** Returns the instance that holds the call's session, if any. */
   readonly findSlot?: (() => Slot | undefined) | undefined
 }
+
+const maxCoreSamples = 3
 
 export interface Owner<Call> extends SetOwner {
   /** When the node stops catching up after a restart. See `ScalingPolicy.catchUpMs`. */
@@ -385,6 +389,25 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return used / Math.max(1, count)
   }
 
+  #judgeCores(): IdleCores.Verdict {
+    return this.#owner.executor.judgeCores?.() ?? "idle"
+  }
+
+  async #awaitIdleCore(): Promise<boolean> {
+    for (let left = maxCoreSamples; left > 0 && this.#judgeCores() === "measuring"; left--) {
+      await Clock.sleep(this.#owner, IdleCores.windowMs + 1)
+    }
+    return this.#judgeCores() === "idle"
+  }
+
+  /** Starts a first instance. To relieve other nodes, it needs an idle core. */
+  async prewarm(needsCore: boolean): Promise<Prewarmed> {
+    if (this.slots.length === 0 && needsCore && !(await this.#awaitIdleCore())) return "busy"
+
+    await this.warmTo(1, "spread")
+    return this.slots.length > 0 ? "warm" : "refused"
+  }
+
   /** Samples the instances and applies the policy's decision. */
   #scale(now: number): void {
     const count = this.slots.length
@@ -392,12 +415,14 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
 
     const wasOverloaded = this.policy.isOverloaded
     const { load } = this
+    // Waiting for a core keeps an event loop busy too. Without an idle one, only another node can help.
+    const cores = load.waiting > 0 && !this.#isCapped ? this.#judgeCores() : "idle"
     const change = ScalingPolicy.observe(this.policy, {
       ...load,
       now,
       starting: this.starting,
       // The limit matters only if calls are waiting, and on a full node, finding room visits every pool.
-      limit: load.waiting > 0 && this.canStart() ? this.scaleLimit : count,
+      limit: load.waiting > 0 && cores !== "busy" && this.canStart() ? this.scaleLimit : count,
       utilization,
       isCapped: this.#isCapped,
       isCatchingUp: now < this.#owner.catchUpUntil
@@ -406,7 +431,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
 
     // Do not scale up soon after a crash, because the new instances would probably crash too.
     if (now - this.crashedAt < maxBackoffMs) this.policy.isSaturated = false
-    else if (change > 0) void this.warmTo(count + change, "call")
+    else if (change > 0 && cores === "idle") void this.warmTo(count + change, "call")
     // An instance that may hold sessions stops only after its idle timeout.
     if (change < 0 && !this.isSticky && !this.isHeld(now)) this.shrink(-change)
 

@@ -1,4 +1,4 @@
-import { assert, describe, it } from "@effect/vitest"
+import { assert, describe, expect, it } from "@effect/vitest"
 import * as Executor from "../../../../src/contract/protocol/Executor.ts"
 import * as Gateway from "../../../../src/runtime/gateway/Gateway.ts"
 import * as ScalingPolicy from "../../../../src/runtime/gateway/instances/ScalingPolicy.ts"
@@ -515,5 +515,34 @@ describe("Dispatcher", () => {
     assert.strictEqual(started.length, 2)
     for (const stream of held) Fakes.reply(stream, "x")
     await Promise.all(answers)
+  })
+
+  it("scales a busy function only onto idle cores, on its own node and on a peer", async () => {
+    const { handler, held } = holding()
+    const functions = [Fakes.manifestOf("hello", { instances: 2 })]
+    await using nodes = await Nodes.simulate({ count: 2, handler, functions })
+    const executors = nodes.nodes.map(({ executor }) => executor)
+    const idle = new Set<object>()
+    for (const executor of executors) {
+      Object.assign(executor, { judgeCores: () => idle.has(executor) ? "idle" : "busy" })
+    }
+    const countAfter = async (ms: number) => {
+      for (let left = ms; left > 0; left -= 50) {
+        for (const each of executors.flatMap(({ started }) => started)) {
+          Object.assign(each, { costMs: 10, utilization: 1 })
+        }
+        await nodes.clock.advance(50)
+      }
+      return executors.map(({ started }) => started.length)
+    }
+
+    // The calls stay open until the nodes close.
+    void Promise.allSettled(Array.from({ length: 40 }, () => Nodes.call(nodes.first, path)))
+    await nodes.clock.until(() => held.length > 0)
+    expect(await countAfter(3000)).toEqual([1, 0])
+    idle.add(nodes.first.executor)
+    expect(await countAfter(1000)).toEqual([2, 0])
+    for (const executor of executors) idle.add(executor)
+    expect((await countAfter(2000))[1]).toBeGreaterThan(0)
   })
 })
