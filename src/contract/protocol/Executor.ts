@@ -225,6 +225,8 @@ export interface Instance {
   readonly costMs?: number
   /** Recent event loop utilization, from 0 to 1. */
   readonly utilization?: number
+  /** Whether its event loop is mostly blocked without using a core. */
+  readonly isBlocked?: boolean
   /** True for a member of a group. Stopping it does not stop its process from reading a call. */
   readonly isShared?: boolean
   /** Called when a new instance should replace this one, which keeps serving until then. */

@@ -54,7 +54,7 @@ export const makeMeter = (list: () => Threads): Meter => {
     for (const [thread, total] of totals) {
       const before = previous.get(thread) ?? none
       const waitedMs = total.waitedMs - before.waitedMs
-      if (waitedMs > longest.waitedMs) longest = { ranMs: total.ranMs - before.ranMs, waitedMs }
+      if (longest === none || waitedMs > longest.waitedMs) longest = { ranMs: total.ranMs - before.ranMs, waitedMs }
     }
     return longest
   }

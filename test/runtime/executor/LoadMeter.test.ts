@@ -45,15 +45,15 @@ describe("LoadMeter", () => {
 })
 
 it.each([
-  { name: "waits for a core", usage: { ranMs: 10, waitedMs: 90 }, costMs: 10 },
-  { name: "blocks on a child process", usage: { ranMs: 1, waitedMs: 4 }, costMs: 96 },
-  { name: "has also waited earlier", usage: { ranMs: 500, waitedMs: 500 }, costMs: 50 }
-])("charges $costMs of 100 ms to a call that $name", ({ costMs, usage }) => {
+  { name: "waits for a core", usage: { ranMs: 10, waitedMs: 90 }, costMs: 10, isBlocked: false },
+  { name: "blocks on a child process", usage: { ranMs: 1, waitedMs: 4 }, costMs: 96, isBlocked: true },
+  { name: "has also waited earlier", usage: { ranMs: 500, waitedMs: 500 }, costMs: 50, isBlocked: false }
+])("charges $costMs of 100 ms to a call that $name", ({ costMs, isBlocked, usage }) => {
   let now = 0
   const meter = new LoadMeter.LoadMeter({ activeMs: () => now, now: () => now, cpuWait: () => usage })
   const reports = [1, 2].map((started) => {
     now += 100
     return LoadMeter.decode(meter.report(started, true) ?? new Uint8Array(12))
   })
-  assert.deepStrictEqual(reports[1], { started: 2, costMs, utilization: 1 })
+  assert.deepStrictEqual(reports[1], { started: 2, costMs, utilization: 1, isBlocked })
 })

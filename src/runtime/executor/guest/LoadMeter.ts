@@ -1,8 +1,8 @@
 /** Measures how busy a worker's event loop is, and encodes load reports for the gateway. Samples are taken between
  * batches of calls, so an idle worker needs no timer.
  *
- * A report consists of three big-endian u32 values: calls started, microseconds per call, and utilization in
- * thousandths. */
+ * A report consists of three big-endian u32 values and a flag: calls started, microseconds per call, utilization in
+ * thousandths, and `isBlocked`. */
 import * as CpuWait from "../../../os/process/CpuWait.ts"
 import * as Frame from "../../mux/Frame.ts"
 
@@ -19,9 +19,11 @@ export interface Report {
   readonly started: number
   readonly costMs: number
   readonly utilization: number
+  /** Whether the event loop needs no core for most of its busy time, as in `execSync`. */
+  readonly isBlocked: boolean
 }
 
-export const noLoad: Report = { started: 0, costMs: 0, utilization: 0 }
+export const noLoad: Report = { started: 0, costMs: 0, utilization: 0, isBlocked: false }
 
 /** Counts the calls that were `sent` but had not started at the time of a report, whose count wraps at 32 bits. */
 export const countWaiting = ({ started }: Report, sent: number): number => (sent - started) >>> 0
@@ -29,7 +31,8 @@ export const countWaiting = ({ started }: Report, sent: number): number => (sent
 export const decode = (bytes: Uint8Array): Report => ({
   started: Frame.readU32(bytes, 0),
   costMs: Frame.readU32(bytes, 4) / 1000,
-  utilization: Math.min(1, Frame.readU32(bytes, 8) / 1000)
+  utilization: Math.min(1, Frame.readU32(bytes, 8) / 1000),
+  isBlocked: bytes[12] === 1
 })
 
 export interface Sources {
@@ -41,7 +44,7 @@ export interface Sources {
 }
 
 export class LoadMeter {
-  readonly #bytes = new Uint8Array(12)
+  readonly #bytes = new Uint8Array(13)
   readonly #activeMs: () => number
   readonly #cpuWait: CpuWait.Meter
   readonly #now: () => number
@@ -49,6 +52,8 @@ export class LoadMeter {
   #active: number
   #started = 0
   #busyMs = 0
+  /** The part of `#busyMs` that was spent on a core. */
+  #ranMs = 0
   #calls = 0
   #costMs = 0
   #utilization = 0
@@ -86,6 +91,7 @@ export class LoadMeter {
     Frame.writeU32(this.#bytes, 0, started)
     Frame.writeU32(this.#bytes, 4, Math.ceil(this.#costMs * 1000))
     Frame.writeU32(this.#bytes, 8, this.#utilization * 1000)
+    this.#bytes[12] = Number(this.#ranMs < this.#busyMs / 2)
     return this.#bytes
   }
 
@@ -99,10 +105,11 @@ export class LoadMeter {
 
   /** A wait for a core keeps the event loop busy, but is not part of a call's cost. The measurement can cover earlier
    * samples too, so only its share of this one counts. */
-  #waitedMs(busyMs: number): number {
-    if (busyMs < minWaitMs) return 0
+  #split(busyMs: number): CpuWait.Usage {
+    if (busyMs < minWaitMs) return { ranMs: busyMs, waitedMs: 0 }
     const usage = this.#cpuWait()
-    return Math.min(usage.waitedMs, busyMs * CpuWait.shareOf(usage))
+    const waitedMs = Math.min(usage.waitedMs, busyMs * CpuWait.shareOf(usage))
+    return { ranMs: Math.min(usage.ranMs, busyMs - waitedMs), waitedMs }
   }
 
   #sample(started: number, now: number): void {
@@ -110,7 +117,9 @@ export class LoadMeter {
     const busyMs = Math.max(0, active - this.#active)
     // The first call includes lazy initialization, so its duration is not representative.
     if (started > 1) {
-      this.#busyMs = this.#busyMs * Decay + busyMs - this.#waitedMs(busyMs)
+      const { ranMs, waitedMs } = this.#split(busyMs)
+      this.#busyMs = this.#busyMs * Decay + busyMs - waitedMs
+      this.#ranMs = this.#ranMs * Decay + ranMs
       this.#calls = this.#calls * Decay + started - this.#started
       this.#costMs = this.#busyMs / this.#calls
     }

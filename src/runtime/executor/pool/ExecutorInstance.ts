@@ -97,6 +97,10 @@ export abstract class ExecutorInstance implements Executor.Instance {
     return this.report.costMs
   }
 
+  get isBlocked(): boolean {
+    return this.report.isBlocked
+  }
+
   get utilization(): number {
     const { costMs, utilization } = this.report
     const silentMs = this.worker.clock.now() - this.#reportedAt - SilentMs

@@ -103,7 +103,7 @@ export class Balancer {
   /** Starts one instance, on the first of a few nodes that has room. */
   async prewarm(): Promise<void> {
     for (const id of this.#rank([...this.#listHealthy(), this.#options.self]).slice(0, prewarmAttempts)) {
-      if (await this.#start(id) === "warm") return
+      if (await this.#start(id, { count: 1 }) === "warm") return
     }
   }
 
@@ -157,8 +157,9 @@ export class Balancer {
       .slice(0, count)
     this.#pausedUntil = now + attemptMs
     const instances = ScalingPolicy.instancesPerNode(loads, { limit: scaleLimit, nodes: count })
+    const needsCore = loads.every((each) => each.needsCore === true || !each.saturated)
     const outcomes = await Promise.all(chosen.map(async (id) => {
-      const outcome = await this.#start(id, instances)
+      const outcome = await this.#start(id, { count: instances, needsCore })
       if (outcome === "busy") this.#attempts.set(id, this.#options.now() + busyMs)
       return outcome
     }))
@@ -166,15 +167,14 @@ export class Balancer {
     this.#pausedUntil = this.#options.now() + (outcomes.includes("refused") ? 10 * settleMs : settleMs)
   }
 
-  /** Only a scale-out has a number of instances. */
-  #start(id: string, instances?: number): Promise<Prewarmed> {
+  #start(id: string, request: Pick<Hop.Prewarm, "count" | "needsCore">): Promise<Prewarmed> {
     const { now, peers, routes } = this.#options
     const { version } = this.#pool.manifest
     this.#attempts.set(id, now() + attemptMs)
     const node = peers.find(id)
-    if (node === undefined) return this.#pool.prewarm(instances !== undefined)
+    if (node === undefined) return this.#pool.prewarm(request.needsCore === true)
     return new Promise((done) =>
-      peers.open(node, Hop.encodePrewarm(version, instances), (stream) => {
+      peers.open(node, Hop.encodePrewarm({ version, ...request }), (stream) => {
         if (stream === undefined) return done("refused")
         stream.onError = (code) => done(code === Hop.prewarmCode("busy") ? "busy" : "refused")
         stream.onCancel = () => done("refused")

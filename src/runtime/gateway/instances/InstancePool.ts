@@ -138,7 +138,8 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       const resuming = inflight > 2 && (instance.utilization ?? 0) > 0.9 ? Math.min(inflight, 4) : 0
       waiting += Math.max(1, instance.backlog ?? 0, resuming) - 1
     }
-    return { instances: slots.length, calls, waiting, costMs: this.#costMs, utilization, saturated, queueMs }
+    const needsCore = !this.#isCapped && !slots.some(({ instance }) => instance.isBlocked === true)
+    return { instances: slots.length, calls, waiting, costMs: this.#costMs, utilization, saturated, needsCore, queueMs }
   }
 
   /** Whether calls are queued only because of the concurrency limit. */
@@ -400,7 +401,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return this.#judgeCores() === "idle"
   }
 
-  /** Starts a first instance. To relieve other nodes, it needs an idle core. */
+  /** Starts a first instance. With `needsCore`, it does so only beside an idle core. */
   async prewarm(needsCore: boolean): Promise<Prewarmed> {
     if (this.slots.length === 0 && needsCore && !(await this.#awaitIdleCore())) return "busy"
 
@@ -416,7 +417,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     const wasOverloaded = this.policy.isOverloaded
     const { load } = this
     // Waiting for a core keeps an event loop busy too. Without an idle one, only another node can help.
-    const cores = load.waiting > 0 && !this.#isCapped ? this.#judgeCores() : "idle"
+    const cores = load.waiting > 0 && load.needsCore === true ? this.#judgeCores() : "idle"
     const change = ScalingPolicy.observe(this.policy, {
       ...load,
       now,

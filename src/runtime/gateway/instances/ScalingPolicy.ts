@@ -47,6 +47,8 @@ export interface Load {
   readonly utilization: number
   /** True if the version needs more instances than the node may run. */
   readonly saturated: boolean
+  /** True if another instance would help only on an idle core. A copy of a blocked or capped one helps anyway. */
+  readonly needsCore?: boolean
 }
 
 export interface Sample extends Omit<Load, "calls" | "saturated"> {

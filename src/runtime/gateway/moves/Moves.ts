@@ -155,7 +155,7 @@ export class Moves {
     const node = peers.find(to)
     if (node === undefined) return Promise.resolve("refused")
     return new Promise((done) =>
-      peers.open(node, Hop.encodePrewarm(version, instances, { reason, history }), (stream) => {
+      peers.open(node, Hop.encodePrewarm({ version, count: instances, move: { reason, history } }), (stream) => {
         if (stream === undefined) return done("refused")
         const cancelTimer = setTimer(queueMs + Lifecycle.checkMs(options), () => {
           stream.cancel()
