@@ -40,7 +40,15 @@ describe("Hop", () => {
 
   it("carries a load report, and ignores a malformed one", () => {
     const head: Hop.ReplyHead = { status: 200, headers: [] }
-    const load = { instances: 2, calls: 7, waiting: 5, costMs: 1.25, utilization: 0.5, saturated: true }
+    const load = {
+      instances: 2,
+      calls: 7,
+      waiting: 5,
+      costMs: 1.25,
+      utilization: 0.5,
+      saturated: true,
+      needsCore: true
+    }
     assert.deepStrictEqual(Hop.decodeReply(Hop.encodeReply(told, bytes(head), load))?.load, load)
     for (const bad of [null, [], [1, 1, 1, -1, 1, 1], [1, 1, "1", 1, 1, 1]]) {
       assert.deepStrictEqual(Hop.decodeReply(bytes({ told, load: bad, reply: head })), { told, head })
