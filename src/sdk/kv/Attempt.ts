@@ -10,7 +10,7 @@ import * as Operations from "./Operations.ts"
 import * as Values from "./Values.ts"
 import { noValue } from "./Wire.ts"
 
-type Content = Pick<KvLink.Found, "metadata" | "value"> | undefined
+export type Content = Pick<KvLink.Found, "metadata" | "value"> | undefined
 type Rest = ReadonlyArray<unknown>
 
 export interface Store {
@@ -21,7 +21,7 @@ export interface Store {
 }
 
 /** Predicts a write's result, as the store would apply it. */
-const apply = (content: Content, change: KvLink.Change): Content => {
+export const apply = (content: Content, change: KvLink.Change): Content => {
   if (change._tag === "Put") return change
   if (change._tag === "Delete") return undefined
 
@@ -39,16 +39,15 @@ const toOptions = <A>(method: string, rest: Rest, known: KnownOptions.KnownOptio
   Arguments.toOptions(`a transaction's ${method}()`, known, rest)
 
 export class Attempt {
-  readonly checks: Array<KvLink.Check> = []
+  readonly reads = new Map<string, Confirmed.Value>()
   readonly writes: Array<KvLink.Change> = []
+  readonly budget = new Commits.Budget()
   /** The first failed operation. It prevents the commit, even if the function catches the error. */
   failure: { readonly error: unknown; readonly isOfStore: boolean } | undefined
   #isOpen = true
   #pendingReads = 0
   readonly #store: Store
-  readonly #budget = new Commits.Budget()
-  readonly #reads = new Map<string, Promise<Content>>()
-  readonly #found = new Map<string, KvLink.Found | undefined>()
+  readonly #contents = new Map<string, Promise<Content>>()
   readonly #changes = new Map<string, ReadonlyArray<KvLink.Change>>()
 
   constructor(store: Store) {
@@ -91,17 +90,6 @@ export class Attempt {
     this.failure ??= { error, isOfStore: false }
   }
 
-  /** Returns the values of the keys that it has read, after its commit has written `version`. Only the store knows the
-   * result of an increment, because the key may have expired just before. */
-  valuesAfter(version: string): ReadonlyArray<readonly [key: string, value: Confirmed.Value]> {
-    return [...this.#found].flatMap(([key, found]): ReadonlyArray<readonly [string, Confirmed.Value]> => {
-      const last = this.#changes.get(key)?.at(-1)
-      if (last === undefined) return [[key, found ?? { _tag: "Missing" }]]
-      if (last._tag === "Put") return [[key, { _tag: "Found", value: last.value, metadata: last.metadata, version }]]
-      return last._tag === "Delete" ? [[key, { _tag: "Missing" }]] : []
-    })
-  }
-
   #run<A>(operation: () => A): A {
     if (!this.#isOpen) Operations.invalid("the transaction has ended: await everything that uses it before you return")
     try {
@@ -116,7 +104,7 @@ export class Attempt {
     this.#run(() => {
       const [fields, value] = describe()
       const change = Commits.toChange({ ...fields, key: Values.toKey(fields["key"]) }, "", value)
-      this.#budget.write(change)
+      this.budget.write(change)
       this.writes.push(change)
 
       // Only an increment depends on the earlier value.
@@ -148,15 +136,15 @@ export class Attempt {
   }
 
   #readOnce(key: string, maxAgeMs: number | undefined): Promise<Content> {
-    const known = this.#reads.get(key)
+    const known = this.#contents.get(key)
     if (known !== undefined) return known
 
-    this.#budget.read(key)
+    this.budget.read(key)
     const pending = this.#read(key, maxAgeMs).catch((error: unknown) => {
       this.failure ??= { error, isOfStore: true }
       throw error
     })
-    this.#reads.set(key, pending)
+    this.#contents.set(key, pending)
     return pending
   }
 
@@ -164,9 +152,7 @@ export class Attempt {
     const result = await this.#store.read(key, maxAgeMs)
     if (result._tag !== "Found" && result._tag !== "Missing") return Operations.reject(result)
 
-    const found = result._tag === "Found" ? result : undefined
-    this.#found.set(key, found)
-    this.checks.push({ key, version: found?.version ?? null })
-    return found
+    this.reads.set(key, result)
+    return result._tag === "Found" ? result : undefined
   }
 }

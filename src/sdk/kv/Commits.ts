@@ -36,6 +36,18 @@ export class Budget {
     this.#add(change.value.length + Buffer.byteLength(change.metadata ?? ""))
   }
 
+  /** Whether both together are within the limits. */
+  fits(other: Budget): boolean {
+    return this.#reads + other.#reads <= maxReads && this.#writes + other.#writes <= maxWrites &&
+      this.#bytes + other.#bytes <= maxBytes
+  }
+
+  absorb(other: Budget): void {
+    this.#reads += other.#reads
+    this.#writes += other.#writes
+    this.#bytes += other.#bytes
+  }
+
   #add(bytes: number): void {
     this.#bytes += bytes
     Operations.checkSize("the size of a transaction's keys and new values", this.#bytes, maxBytes)

@@ -3,127 +3,168 @@
  * Its reads may be stale, or come from different moments. The primary therefore confirms every outcome, even a result
  * without writes or an error.
  *
- * Invariants: M5 (the attempts, and the wait for another transaction's claim, are bounded). */
-import * as KvLink from "../../contract/protocol/KvLink.ts"
+ * Invariants: M5 (the attempts are bounded). */
 import { Attempt } from "./Attempt.ts"
-import * as Commits from "./Commits.ts"
 import { Confirmed } from "./Confirmed.ts"
+import { Contention, type Store, type Verdict } from "./Contention.ts"
 import { KvError } from "./KvError.ts"
 import type * as Namespace from "./Namespace.ts"
 import * as Operations from "./Operations.ts"
+import { type Part, SharedCommit } from "./SharedCommit.ts"
 import * as TransactionOwner from "./TransactionOwner.ts"
-import { Turns } from "./Turns.ts"
-
-export interface Store {
-  readonly send: (fields: Operations.Fields, value?: Uint8Array) => Promise<Operations.Result>
-  /** In Unix milliseconds. */
-  readonly now: () => number
-}
+import { type Turn, Turns } from "./Turns.ts"
 
 type Body<A> = (tx: Namespace.Transaction) => A | Promise<A>
 
 const maxConflicts = 100
-/** After this many conflicts, a transaction asks the store to hold its keys. A claim costs a synced write. */
-const claimAfter = 2
-const claimSlackMs = 50
-const claimPollMs = 10
-const maxClaimPolls = 1500
 /** A turn begins with the values of the turn before it, unless they are older than this. */
 const handoffMs = 50
-
-/** The version that a commit has written, or the index of the check that has failed. */
-type Verdict = { readonly version: string } | { readonly check: number }
-
-/** Waits while another transaction has claimed a key, and then
- * asks for a claim too, or those that have one would always go first. */
-const commit = async (
-  send: Store["send"],
-  content: Omit<Parameters<typeof Commits.encode>[0], "claim">,
-  claimOf: (wasBlocked: boolean) => KvLink.Claim | undefined
-): Promise<Verdict> => {
-  if (content.checks.length + content.writes.length === 0) return { version: "" }
-
-  for (let polls = 0;; polls++) {
-    const result = await send({ _tag: "Commit" }, Commits.encode({ ...content, claim: claimOf(polls > 0) }))
-    if (result._tag === "Written") return { version: result.version }
-    if (result._tag === "Failure" && result.check !== undefined) return { check: result.check }
-    if (result._tag !== "Failure" || result.isClaimed !== true || polls === maxClaimPolls) Operations.reject(result)
-    await new Promise((resolve) => setTimeout(resolve, claimPollMs))
-  }
-}
 
 /** The state that an instance's transactions on one binding share. */
 interface Shared {
   readonly store: Store
-  readonly turns: Turns
+  readonly turns: Turns<SharedCommit>
   readonly confirmed: Confirmed
 }
 
-const run = async <A>({ confirmed, store, turns }: Shared, body: Body<A>): Promise<A> => {
-  const startedAt = store.now()
-  let turn: Promise<() => void> | undefined
-  let id: string | undefined
-  let beganAt = 0
-  let commitMs = 0
-  const send: Store["send"] = (fields, value) => {
-    const sentAt = store.now()
-    return store.send(fields, value).finally(() => commitMs = store.now() - sentAt)
+/** One call of `transaction`, through all of its attempts. */
+class Call {
+  readonly #shared: Shared
+  #contention: Contention
+  #beganAt = 0
+  /** Transactions that have lost together must meet in the same line again. */
+  #lineKey: string | undefined
+  #turn: Promise<Turn<SharedCommit>> | undefined
+  /** The commit of the transactions ahead in the line, until this one has joined it or learned its verdict. */
+  #earlier: SharedCommit | undefined
+  /** The keys for which this attempt has read what `#earlier` will write. */
+  readonly #borrowed = new Set<string>()
+  /** Set once a shared commit has been refused, to find out whether this transaction was the cause. */
+  #isAlone = false
+
+  constructor(shared: Shared) {
+    this.#shared = shared
+    this.#contention = new Contention(shared.store)
   }
-  const joinLine = async (key: string): Promise<void> => {
-    turn ??= turns.take(key).finally(() => beganAt = store.now())
-    await turn
+
+  #joinLine(key: string): Promise<Turn<SharedCommit>> {
+    const { store, turns } = this.#shared
+    this.#lineKey ??= key
+    this.#turn ??= turns.take(this.#lineKey).then((turn) => {
+      this.#beganAt = store.now()
+      this.#earlier = turn.inherited
+      return turn
+    })
+    return this.#turn
   }
-  const read = async (key: string, maxAgeMs: number | undefined): Promise<Operations.Result> => {
-    if (turn !== undefined || turns.isContended(key)) await joinLine(key)
-    const ageMs = maxAgeMs ?? (turn === undefined ? undefined : handoffMs)
-    const guess = ageMs === undefined ? undefined : confirmed.find(key, store.now() - ageMs)
+
+  /** Its own members report a failure. */
+  #sendEarlier(): Promise<Verdict | undefined> | undefined {
+    return this.#earlier?.send().catch(() => undefined)
+  }
+
+  readonly #read = async (key: string, maxAgeMs: number | undefined): Promise<Operations.Result> => {
+    const { confirmed, store, turns } = this.#shared
+    if (this.#turn !== undefined || turns.isContended(key, store.now())) await this.#joinLine(key)
+
+    const known = this.#earlier?.find(key)
+    if (this.#earlier?.writesTo(key) === true) {
+      if (known === undefined) await this.#sendEarlier()
+      else this.#borrowed.add(key)
+    }
+    const ageMs = maxAgeMs ?? (this.#turn === undefined ? undefined : handoffMs)
+    const guess = known ?? (ageMs === undefined ? undefined : confirmed.find(key, store.now() - ageMs))
     return guess ?? store.send({ _tag: "Get", key, allowsStale: true })
   }
 
-  try {
-    for (let conflicts = 0; conflicts < maxConflicts; conflicts++) {
-      beganAt = store.now()
-      const attempt = new Attempt({ read, now: store.now })
-      const [outcome] = await Promise.allSettled([(async () => body(attempt.tx))()])
-      attempt.close()
-      const { failure } = attempt
-      if (failure?.isOfStore === true) throw failure.error
-
-      const readMs = store.now() - beganAt
-      const claimOf = (wasBlocked: boolean): KvLink.Claim | undefined => {
-        if (wasBlocked || conflicts >= claimAfter) id ??= crypto.randomUUID()
-        // The next attempt takes about as long as the last. A holder reads its own copy, however far away the primary is.
-        const ms = Math.min(KvLink.maxClaimMs, claimSlackMs + 2 * Math.max(0, readMs + commitMs))
-        return id === undefined ? undefined : { id, ms, ageMs: Math.max(0, store.now() - startedAt) }
-      }
-      const checks = [...attempt.checks]
-      const writes = outcome.status === "fulfilled" && failure === undefined ? attempt.writes : []
-      for (const { key } of [...checks, ...writes]) confirmed.forget(key)
-      const verdict = await commit(send, { checks, writes }, claimOf)
-      if ("check" in verdict) {
-        await joinLine(checks[verdict.check]?.key ?? "")
-        continue
-      }
-
-      if (outcome.status === "rejected") throw outcome.reason
-      if (failure !== undefined) throw failure.error
-      // If it has met a claim, another instance is likely to write next.
-      const values = id === undefined ? attempt.valuesAfter(verdict.version) : []
-      for (const [key, value] of values) confirmed.set(key, value, store.now())
-      return outcome.value
+  /** Adds an attempt to the earlier commit if it fits, or else to a new one that checks what that has written. Returns
+   * undefined if the attempt has read writes that were not committed. */
+  async #enlist(part: Part): Promise<SharedCommit | undefined> {
+    const { confirmed, store: { now } } = this.#shared
+    const earlier = this.#earlier
+    const reads = new Map(part.reads.entries().filter(([key]) => !this.#borrowed.has(key)))
+    const own = { ...part, reads }
+    if (earlier !== undefined && !this.#isAlone && earlier.accepts(own)) {
+      this.#earlier = undefined
+      earlier.add(own)
+      return earlier
     }
-    throw new KvError(
-      "condition-failed",
-      `the transaction's keys changed under it ${maxConflicts} times: write a busy key only in transactions, which take turns`
-    )
-  } finally {
-    // A failure to join the line has been thrown already.
-    void turn?.then((end) => end(), () => {})
+
+    const verdict = earlier && await this.#sendEarlier()
+    this.#earlier = undefined
+    if (earlier !== undefined && verdict?._tag === "Conflict") this.#contention = earlier.contention
+    for (const key of this.#borrowed) {
+      const value = verdict?._tag === "Committed" ? earlier?.find(key, verdict.version) : undefined
+      if (value === undefined) return undefined
+      reads.set(key, value)
+    }
+
+    const isInLine = this.#turn !== undefined
+    const commit = new SharedCommit({ confirmed, now, isInLine, contention: this.#contention, beganAt: this.#beganAt })
+    commit.add(own)
+    return commit
+  }
+
+  /** Returns false if the function must run again. */
+  async #commit(part: Part): Promise<boolean> {
+    const { store, turns } = this.#shared
+    const turn = await this.#turn
+    const commit = await this.#enlist(part)
+    if (commit === undefined) return false
+
+    const passesOn = turn?.hasNext() === true && !this.#isAlone && !commit.isFull
+    if (passesOn) {
+      this.#turn = undefined
+      turn.end(commit)
+    }
+
+    try {
+      const verdict = await (passesOn ? commit.wait() : commit.send())
+      const isContended = commit.isShared || commit.contention.hasClaimed
+      if (isContended && this.#lineKey !== undefined) turns.noteContention(this.#lineKey, store.now())
+      if (verdict._tag === "Committed") return true
+
+      this.#contention = commit.contention
+      await this.#joinLine(verdict.key)
+    } catch (error) {
+      if (!commit.isShared || !(error instanceof KvError) || error.retryable) throw error
+      this.#isAlone = true
+    }
+    return false
+  }
+
+  async run<A>(body: Body<A>): Promise<A> {
+    const { now } = this.#shared.store
+    try {
+      for (let conflicts = 0; conflicts < maxConflicts; conflicts++) {
+        this.#beganAt = now()
+        this.#borrowed.clear()
+        const attempt = new Attempt({ read: this.#read, now })
+        const [outcome] = await Promise.allSettled([(async () => body(attempt.tx))()])
+        attempt.close()
+        const { budget, failure, reads } = attempt
+        if (failure?.isOfStore === true) throw failure.error
+
+        const writes = outcome.status === "fulfilled" && failure === undefined ? attempt.writes : []
+        if (!(await this.#commit({ budget, reads: new Map(reads), writes }))) continue
+
+        if (outcome.status === "rejected") throw outcome.reason
+        if (failure !== undefined) throw failure.error
+        return outcome.value
+      }
+      throw new KvError(
+        "condition-failed",
+        `the transaction's keys changed under it ${maxConflicts} times: write a busy key only in transactions, which take turns`
+      )
+    } finally {
+      // A failure to join the line has been thrown already.
+      void this.#turn?.then((turn) => turn.end(this.#earlier), () => {})
+    }
   }
 }
 
 export const make = (store: Store): Namespace.Transactional["transaction"] => {
-  const shared = { store, turns: new Turns(), confirmed: new Confirmed() }
+  const shared = { store, turns: new Turns<SharedCommit>(), confirmed: new Confirmed() }
   const transaction: Namespace.Transactional["transaction"] = async (body, ...rest: ReadonlyArray<unknown>) => {
     if (typeof body !== "function") Operations.invalid("a transaction must be a function")
     // Calling a generator does not run its body, so the transaction would succeed without its writes.
@@ -134,7 +175,7 @@ export const make = (store: Store): Namespace.Transactional["transaction"] => {
     if (rest.some((value) => value !== undefined)) {
       Operations.invalid("a transaction takes no options. To retry it safely, have it read and write a key for its ID")
     }
-    return run(shared, (tx) => body(TransactionOwner.mark(tx, transaction)))
+    return new Call(shared).run((tx) => body(TransactionOwner.mark(tx, transaction)))
   }
   return transaction
 }

@@ -10,7 +10,7 @@ export const defaults = { engines: "shoal,postgres,deno", callers: "1,32", round
 type Options = typeof defaults
 
 const operations = ["put", "transfer", "hot"]
-const goals = { transfer: 0.7, hot: 1.5 }
+const goals = { transfer: 0.7, hot: 0.5 }
 /** The operations in one request. */
 const repeat = 10
 

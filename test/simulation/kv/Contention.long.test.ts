@@ -1,5 +1,5 @@
 /** Runs real bindings against simulated nodes, with 32 callers that keep moving money between the same two keys. */
-import { afterEach, describe, expect, it, vi } from "@effect/vitest"
+import { describe, expect, it } from "@effect/vitest"
 import type { Run } from "../../../src/sdk/kv/Client.ts"
 import * as Commits from "../../../src/sdk/kv/Commits.ts"
 import * as TestBinding from "../../sdk/kv/TestBinding.ts"
@@ -16,12 +16,6 @@ interface Scenario {
 
 const callers = 32
 const durationMs = 10_000
-
-/** Gives the bindings the simulator's timers. */
-const useVirtualTimers = ({ world }: KvCluster): void => {
-  vi.stubGlobal("setTimeout", (job: () => void, ms: number) => world.after(ms, () => Microtasks.run(job)))
-  vi.stubGlobal("clearTimeout", (cancel: () => void) => cancel())
-}
 
 const makeBinding = (cluster: KvCluster, machine: number, distanceMs: number) => {
   const { world } = cluster
@@ -42,7 +36,7 @@ const simulate = (seed: number, { cacheTtl, distancesMs, latencyMs }: Scenario) 
   cluster.put(1, "a", "0")
   const holders = cluster.settle()
   if (latencyMs !== undefined) cluster.net.conditions.latency = [latencyMs, latencyMs + 1]
-  useVirtualTimers(cluster)
+  using _ = Microtasks.useTimers(world)
 
   // The first instance is beside the primary, and the fourth is on a node without a copy.
   const machines = [...new Set([...holders, ...cluster.running])]
@@ -73,29 +67,31 @@ const simulate = (seed: number, { cacheTtl, distancesMs, latencyMs }: Scenario) 
 
   const balances = ["a", "b"].map((key) => Number(cluster.get(1, key)))
   cluster.close()
-  vi.unstubAllGlobals()
   return { errors, counts, longestMs, balances }
 }
 
-afterEach(() => vi.unstubAllGlobals())
-
 describe("32 transactions on two keys", () => {
-  it.each<[string, Scenario]>([
-    ["in one instance", { distancesMs: [0] }],
-    ["on four nodes", { distancesMs: [0, 0, 0, 0] }],
-    ["on four nodes that reuse their last commits", { distancesMs: [0, 0, 0, 0], cacheTtl: 60 }],
-    ["in an instance each", { distancesMs: Array(callers).fill(0) }],
-    ["on four nodes, of which one is 20 ms away", { distancesMs: [0, 0, 0, 20] }],
-    ["in an instance each, of which one is 20 ms away", { distancesMs: [...Array(callers - 1).fill(0), 20] }],
-    ["on four nodes that are all 20 ms apart", { distancesMs: [0, 0, 0, 0], latencyMs: 20 }]
-  ])("neither fail nor starve %s", async (_, scenario) => {
+  // Each row has the fewest transactions that must finish, and the longest that one may take.
+  it.each<[string, Scenario, number, number]>([
+    ["in one instance", { distancesMs: [0] }, 20_000, 100],
+    ["on four nodes", { distancesMs: [0, 0, 0, 0] }, 1500, 500],
+    ["on four nodes that reuse their last commits", { distancesMs: [0, 0, 0, 0], cacheTtl: 60 }, 1500, 500],
+    ["in an instance each", { distancesMs: Array(callers).fill(0) }, 200, 3000],
+    ["on four nodes, of which one is 20 ms away", { distancesMs: [0, 0, 0, 20] }, 1000, 1500],
+    [
+      "in an instance each, of which one is 20 ms away",
+      { distancesMs: [...Array(callers - 1).fill(0), 20] },
+      200,
+      3000
+    ],
+    ["on four nodes that are all 20 ms apart", { distancesMs: [0, 0, 0, 0], latencyMs: 20 }, 400, 2500]
+  ])("neither fail nor starve %s", async (_, scenario, minTotal, maxMs) => {
     const { balances, counts, errors, longestMs } = await Microtasks.enter(() => simulate(1, scenario))
     const total = counts.reduce((sum, count) => sum + count)
-    // If the callers took strict turns, every transaction would last this long.
-    const roundMs = durationMs * callers / total
 
     expect(errors).toEqual([])
     expect(balances).toEqual([-total, total])
-    expect(longestMs).toBeLessThan(Math.min(3 * roundMs, durationMs))
+    expect(total).toBeGreaterThan(minTotal)
+    expect(longestMs).toBeLessThan(maxMs)
   })
 })

@@ -72,6 +72,7 @@ function* play(cluster: KvCluster, step: Step, { features, prefix, settled }: Ro
   })
   yield* load.watchers?.check(final, mayDiverge) ?? []
   yield* load.ledger?.check(final, mayDiverge) ?? []
+  if (!mayDiverge) yield* load.tellers?.check(final) ?? []
   if (!mayDiverge) yield* load.wrongLifetimes
   if (step.isSeamless?.(size)) yield* load.failures.map((failure) => `[available] ${failure}`)
   if (load.fewestCopies < (step.copies?.(size) ?? 0)) yield `[copies] a write was on ${load.fewestCopies} disks`
@@ -82,6 +83,7 @@ const simulate = (
   { only, seed, size = sizes[seed % sizes.length] ?? 3, verbose, ...features }: Options
 ): ReadonlyArray<string> => {
   const cluster = new KvCluster(seed)
+  using _ = Microtasks.useTimers(cluster.world)
   const choices = Object.entries<Step>(steps)
     .filter(([name, { minSize = 1 }]) => size >= minSize && (only?.includes(name) ?? true))
   const settled = new Map(Array.from({ length: 40 }, (_, i) => [`first ${i}`, `value ${i}`]))

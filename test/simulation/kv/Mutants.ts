@@ -269,6 +269,26 @@ export const all: ReadonlyArray<Mutant> = [
   ].map((each) => ({ ...each, features: { watches: true } })),
   // Commits
   ...withCommits(
+    mutant("shared-returns-early", "crash", 3, "shared", [
+      "../../sdk/kv/Transaction",
+      "passesOn ? commit.wait() :",
+      `passesOn ? Promise.race([{ _tag: "Committed" }, commit.wait()]) :`
+    ]),
+    mutant("shared-accepts-stale-read", "crash", 3, "shared", [
+      "../../sdk/kv/SharedCommit",
+      "!this.writesTo(key) && versionOf",
+      "versionOf"
+    ]),
+    mutant("shared-trusts-lost-commit", "crash", 3, "shared", [
+      "../../sdk/kv/Transaction",
+      "if (value === undefined) return undefined",
+      "if (value === undefined) continue"
+    ]),
+    mutant("shared-guesses-increment", "crash", 3, "shared", [
+      "../../sdk/kv/SharedCommit",
+      `if (before === "unknown") return before`,
+      `if (before === "unknown") return apply(undefined, change)`
+    ]),
     mutant("first-check-only", "crash", 3, "serializable", [
       "database/Draft",
       "checks.findIndex(",

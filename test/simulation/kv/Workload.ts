@@ -7,9 +7,10 @@ import type { KvError } from "../../../src/sdk/kv/KvError.ts"
 import * as TestBinding from "../../sdk/kv/TestBinding.ts"
 import type { Call } from "./Checker.ts"
 import { decode, encode, type KvCluster, namespace } from "./KvCluster.ts"
-import { Ledger } from "./Ledger.ts"
+import { type Host, Ledger } from "./Ledger.ts"
 import * as Lifetimes from "./Lifetimes.ts"
 import * as Microtasks from "./Microtasks.ts"
+import { Tellers } from "./Tellers.ts"
 import { Watchers } from "./Watchers.ts"
 
 const kinds = { Get: "get", Put: "put", Delete: "delete", Increment: "increment" } as const
@@ -32,6 +33,7 @@ export class Workload {
   /** The fewest disks that had a new key when its write was acknowledged. */
   fewestCopies = Infinity
   readonly ledger: Ledger | undefined
+  readonly tellers: Tellers | undefined
   readonly watchers: Watchers | undefined
   readonly #cluster: KvCluster
   readonly #prefix: string
@@ -44,6 +46,7 @@ export class Workload {
     this.#cluster = cluster
     this.#prefix = prefix
     this.ledger = transactions ? this.#makeLedger() : undefined
+    this.tellers = transactions ? new Tellers(cluster, prefix, { run: this.#run }) : undefined
     this.watchers = watches ? new Watchers(cluster, prefix, this.history) : undefined
     this.#next()
   }
@@ -76,10 +79,12 @@ export class Workload {
     this.#send({ _tag: "Increment", ...this.#target("counter"), by: 1 }, undefined, machine)
   }
 
+  readonly #run: Host["run"] = (operation, done) =>
+    this.#start((machine, end) => this.#cluster.post(machine, operation, end), done)
+
   #makeLedger(): Ledger {
-    const cluster = this.#cluster
-    return new Ledger(cluster, this.#prefix, {
-      run: (operation, done) => this.#start((machine, end) => cluster.post(machine, operation, end), done),
+    return new Ledger(this.#cluster, this.#prefix, {
+      run: this.#run,
       track: (put) => {
         this.history.push({ kind: "put", ...put })
         if (put.endedAt < Infinity) this.#countCopies(put.key)
@@ -95,6 +100,7 @@ export class Workload {
     const { world } = this.#cluster
     this.#act()
     this.ledger?.act()
+    this.tellers?.act()
     this.watchers?.act()
     this.#cancel = world.after(world.random() * (world.now < this.#burstUntil ? 4 : 400), () => this.#next())
   }
