@@ -1,6 +1,5 @@
 /** What the visitors of grouped functions with data get over real links, and when a machine fails. */
 import * as Fs from "node:fs"
-import { tuning } from "../fleet/Fleet.ts"
 import * as Goal from "../Goal.ts"
 import { call, cluster, link, nodes, paced, percentile, processes, range, scratch, shoal, sleep, summary } from "./Rig.js"
 
@@ -10,11 +9,11 @@ const codeOf = (name) => `export default async ({ url }, { DATA }) => Response.j
 const hasSucceeded = ({ status }) => status === 200
 
 /** Deploys and warms up the functions. Returns a way to call a random one. */
-const openShop = async ({ functions = 20, tuned = 0, ...options }) => {
+const openShop = async ({ functions = 20, ...options }) => {
   await cluster(options)
   const names = range(functions).map((index) => `f${index}`)
   for (const name of names) {
-    const settings = { domains: [`${name}.test`], group: "shop", kv: { DATA: "shop" }, ...tuned === 1 && tuning }
+    const settings = { domains: [`${name}.test`], group: "shop", kv: { DATA: "shop" } }
     Fs.mkdirSync(`${scratch}/${name}`)
     Fs.writeFileSync(`${scratch}/${name}/function.json`, JSON.stringify(settings))
     Fs.writeFileSync(`${scratch}/${name}/index.mjs`, codeOf(name))
@@ -33,7 +32,7 @@ const openShop = async ({ functions = 20, tuned = 0, ...options }) => {
 /** The round trips of each kind of call. Passes if all calls succeed. */
 export const distance = async ({ s = 15, ...options }) => {
   const send = await openShop(options)
-  const goals = options.tuned === 1 ? { read: 0.25, write: 3.5 } : { read: 1.4, write: 4.5 }
+  const goals = { read: 0.25, write: 3.5 }
   let isRight = true
   for (const [kind, rate] of [["read", 10], ["write", 3], ["write", 100]]) {
     const results = await paced(rate, 1000 * s, send(nodes, kind))
@@ -45,8 +44,7 @@ export const distance = async ({ s = 15, ...options }) => {
   return isRight
 }
 
-/** Calls the other nodes while `victim` loses its power, or with `how=kill`, only its processes. Without `tuned=1`, a
- * write that was forwarded to the victim may fail. */
+/** Calls the other nodes while `victim` loses its power, or with `how=kill`, only its processes. */
 export const outage = async ({ how = "off", s = 15, victim = 1, ...options }) => {
   const send = await openShop(options)
   const others = nodes.filter((node) => node !== victim)
@@ -65,7 +63,7 @@ export const outage = async ({ how = "off", s = 15, victim = 1, ...options }) =>
 
   const [plain, read, write] = await pending
   for (const [kind, results] of Object.entries({ plain, read, write })) console.log(`${kind}: ${summary(results)}`)
-  const goalMs = options.tuned === 1 ? 4000 : 5100
+  const goalMs = 4000
   Goal.report(`the slowest write takes at most ${goalMs} ms`, percentile(write, 1) <= goalMs)
-  return [...plain, ...read, ...options.tuned === 1 ? write : []].every(hasSucceeded)
+  return [...plain, ...read, ...write].every(hasSucceeded)
 }

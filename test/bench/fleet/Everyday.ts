@@ -26,10 +26,10 @@ interface Round {
   readonly latencies: ReadonlyArray<number>
 }
 
-/** All CPU time relative to the baseline's, by baseline and `tuned`. */
+/** All CPU time relative to the baseline's, by baseline. */
 const goals: Readonly<Record<string, Readonly<Record<string, number>>>> = {
-  "workerd 1": { plain: 1.5, read: 1.1 },
-  "monolith 0": { plain: 7, read: 5 }
+  workerd: { plain: 1.5, read: 1.1 },
+  monolith: { plain: 7, read: 5 }
 }
 
 /** Calls the contestants in turn, or leaves them idle. Returns each one's latencies. */
@@ -96,10 +96,10 @@ const describeCalls = ({ latencies, usage }: Round, idle: Round, rate: number): 
     ThreadUsage.describe(perCall)
 }
 
-const reportRatio = (kind: string, rounds: ReadonlyArray<Round>, { against, tuned }: Options): void => {
+const reportRatio = (kind: string, rounds: ReadonlyArray<Round>, { against }: Options): void => {
   const [ours = 0, theirs = 0] = rounds.map(({ usage }) => ThreadUsage.total(usage, "micros"))
   const result = `with idle time, ${kind} costs ${(ours / theirs).toFixed(2)} times the baseline`
-  const goal = goals[`${against} ${tuned}`]?.[kind]
+  const goal = goals[against]?.[kind]
   if (goal === undefined) console.log(result)
   else Goal.report(`${result}, and may cost ${goal}`, ours / theirs <= goal)
 }

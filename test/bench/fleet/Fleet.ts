@@ -152,9 +152,6 @@ export const deploy = (
   )
 }
 
-/** The options that make a group fast. */
-export const tuning = { placement: "local", groupChecks: "sampled" }
-
 /** Deploys, and throws if that fails. */
 export const mustDeploy = async (service: string, code: string, options?: DeployOptions): Promise<void> => {
   const { body, status } = await deploy(service, code, options)

@@ -36,7 +36,6 @@ const formats: Readonly<Record<string, RegExp>> = {
   driver: /^(in-place|processes)$/,
   kind: /^(handler|app|command)$/,
   kinds: /^(plain|read|write)(,(plain|read|write))*$/,
-  tuned: /^[01]$/,
   floor: /^[01]$/,
   against: /^(monolith|workerd|processes)$/,
   root: /^[01]$/,

@@ -6,11 +6,12 @@ import * as Steady from "./Steady.ts"
 import * as Workerd from "./Workerd.ts"
 
 /** `neighbors` is the number of other busy programs on the machine. */
-export const defaults = { nodes: 1, functions: 100, rate: 40, tuned: 0, neighbors: 0, settle: 20, seconds: 15 }
+export const defaults = { nodes: 1, functions: 100, rate: 40, neighbors: 0, settle: 20, seconds: 15 }
 
 type Options = typeof defaults
 
 const workerdNode = 99
+const goal = 2.5
 
 const codeOf = (name: string): string =>
   `export default { fetch: (request) => Response.json(["${name}", new URL(request.url).searchParams.get("q")]) }`
@@ -18,7 +19,7 @@ const codeOf = (name: string): string =>
 export const run = async (options: Options): Promise<boolean> => {
   const codes = new Map(Array.from({ length: options.functions }, (_, index) => [`f${index}`, codeOf(`f${index}`)]))
   const nodes = [...Array(options.nodes).keys()]
-  const settings = { group: "shop", options: options.tuned === 1 ? Fleet.tuning : {} }
+  const settings = { group: "shop" }
   await Fleet.inTurn(nodes, (node) => Fleet.start(node))
   await Fleet.inTurn(codes, ([name, code]) => Fleet.mustDeploy(name, code, settings))
   const workerd = await Workerd.start(workerdNode, codes)
@@ -34,7 +35,6 @@ export const run = async (options: Options): Promise<boolean> => {
   )
 
   const ratio = ours.micros / theirs.micros
-  const goal = options.tuned === 1 ? 1.3 : 2.5
   Goal.report(`a call costs ${ratio.toFixed(2)} times workerd's, and may cost ${goal}`, ratio <= goal)
   Goal.report(`it takes ${(ours.ms / theirs.ms).toFixed(2)} times as long, and may take 1`, ours.ms <= theirs.ms)
   console.log(`${ours.failed + theirs.failed} calls failed`)

@@ -16,7 +16,6 @@ export const defaults = {
   nodes: 3,
   functions: 200,
   kinds: "plain,read,write",
-  tuned: 0,
   keys: 0,
   floor: 0,
   against: "monolith"
@@ -54,7 +53,7 @@ const startShoal = async (codes: ReadonlyMap<string, string>, options: Options):
     await Store.awaitVerified(0)
   } else await Fleet.inTurn(nodes, start)
 
-  const settings = { group: "shop", options: { kv: { DATA: "shop" }, ...options.tuned === 1 && Fleet.tuning } }
+  const settings = { group: "shop", options: { kv: { DATA: "shop" } } }
   await Fleet.inTurn(codes, ([name, code]) => Fleet.mustDeploy(name, code, settings))
   return { name: "Shoal", nodes, pids: nodes.flatMap(Fleet.pidsOf), emptyMb: 0 }
 }
@@ -108,7 +107,7 @@ export const start = async (options: Options): Promise<readonly [subject: Contes
   }
 
   // Local instances start in the background, which must not count toward a call.
-  if (options.tuned === 1 && options.floor === 0) {
+  if (options.floor === 0) {
     await waitUntil("every node runs every function", () => visitAll(subject, options.functions))
   }
   return [subject, baseline]

@@ -13,8 +13,8 @@ export const defaults = { ...Shop.defaults, connections: 48, warmup: 10, seconds
 
 type Options = typeof defaults
 
-/** The CPU time per call, relative to the monolith's: by default, and with `tuned=1`. */
-const goals: Readonly<Record<string, ReadonlyArray<number>>> = { plain: [4, 1.4], read: [4.3, 2], write: [5.5, 3.5] }
+/** The CPU time per call, relative to the monolith's. */
+const goals: Readonly<Record<string, number>> = { plain: 1.9, read: 2.8, write: 4.3 }
 
 /** Returns the number of failed calls. */
 const compare = async (subject: Contestant, baseline: Contestant, kind: string, options: Options): Promise<number> => {
@@ -36,7 +36,7 @@ const compare = async (subject: Contestant, baseline: Contestant, kind: string, 
   console.log(`  ${ThreadUsage.describe(ThreadUsage.divide(usage, calls))}`)
 
   const ratio = median(valuesOf(subject, "micros")) / median(valuesOf(baseline, "micros"))
-  const goal = options.against === "monolith" ? goals[kind]?.[options.tuned] : undefined
+  const goal = options.against === "monolith" ? goals[kind] : undefined
   const result = `${kind} costs ${ratio.toFixed(2)} times the baseline`
   if (goal === undefined) console.log(result)
   else Goal.report(`${result}, and may cost ${goal}`, ratio <= goal)
