@@ -155,7 +155,8 @@ const makeHandlers = (
   leaseEnd: (version) => enqueue("leaseEnd", Effect.sync(() => fork("leaseEnd", cluster.endLease(version)))),
   evicted: (evicted) => enqueue("evicted", Effect.sync(() => gateway.onEvicted(evicted))),
   crashed: (crash) => enqueue("crashed", record.crash.crashed(crash)),
-  shortage: (shortage) => enqueue("shortage", record.memory.shortage(shortage)),
+  shortage: (shortage) =>
+    enqueue("shortage", Effect.flatMap(catalog.list, (all) => record.memory.shortage(shortage, all))),
   thrashing: (thrashing) =>
     enqueue("thrashing", Effect.flatMap(catalog.list, (all) => record.memory.thrashing(thrashing, all))),
   discarded: (discarded) => enqueue("discarded", record.discarded(discarded)),

@@ -12,16 +12,17 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 
 const lastsMs = 300_000
 
+/** `records` are the cluster's functions. */
 export interface Recorder {
-  readonly shortage: (shortage: Shortage) => Effect.Effect<unknown>
-  /** `records` are the cluster's functions. */
+  readonly shortage: (shortage: Shortage, records: ReadonlyArray<FunctionRecord>) => Effect.Effect<unknown>
   readonly thrashing: (thrashing: Thrashing, records: ReadonlyArray<FunctionRecord>) => Effect.Effect<unknown>
 }
 
-const describeShortage = ({ isKill, message }: Shortage): Problems.Report => ({
+const describeShortage = ({ isKill, message }: Shortage, advice: string): Problems.Report => ({
   check: "memory",
   message,
-  remedy: `Add memory or a node${isKill ? ", or lower the --memory limit of a function that keeps growing" : ""}.`,
+  remedy: `Add memory or a node${isKill ? ", or lower the --memory limit of a function that keeps growing" : ""}.` +
+    advice,
   isWarning: !isKill,
   logAs: isKill
     ? ["a function was killed because the node ran out of memory"]
@@ -61,7 +62,8 @@ export const make: Effect.Effect<Recorder, never, Scope.Scope> = Effect.map(Fibe
       FiberMap.run(timers, key, Effect.delay(Problems.resolve(key), lastsMs))
     )
   return {
-    shortage: (shortage) => report(shortage.isKill ? "memory/killed" : "memory/refused", describeShortage(shortage)),
+    shortage: (shortage, records) =>
+      report(shortage.isKill ? "memory/killed" : "memory/refused", describeShortage(shortage, suggestGroup(records))),
     thrashing: (thrashing, records) => report("memory/thrashing", describeThrashing(thrashing, suggestGroup(records)))
   }
 })

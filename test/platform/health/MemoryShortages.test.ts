@@ -39,4 +39,18 @@ describe("MemoryShortages", () => {
       assert.deepStrictEqual(yield* suggests({}, {}, app, app, app), [false])
       assert.deepStrictEqual(yield* suggests({}, member, member), [false])
     }).pipe(Effect.provide(Problems.layer)))
+
+  it.effect.each([true, false])(
+    "suggests a group after a kill or a refused start (kill: %s)",
+    (isKill) =>
+      Effect.gen(function*() {
+        const { shortage } = yield* MemoryShortages.make
+        const suggests = Effect.fnUntraced(function*(...all: ReadonlyArray<Options>) {
+          yield* shortage({ isKill, message: "no memory" }, all.map(toRecord))
+          return (yield* Problems.list).map(({ remedy }) => remedy.includes("--group"))
+        })
+        assert.deepStrictEqual(yield* suggests({}, {}), [true])
+        assert.deepStrictEqual(yield* suggests({ group: "main" }, { group: "main" }), [false])
+      }).pipe(Effect.provide(Problems.layer))
+  )
 })
