@@ -114,7 +114,12 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
     if (inspectPort !== undefined) yield* DevDebugger.announce(bundles, inspectPort)
     const hosts = DevHosts.make(bundles.flatMap(({ domains }) => domains))
     const deploy = withLocalHosts(makeDeployer(nodes, screen, inspectPort !== undefined), { hosts, nodes, screen })
-    const dependencies: DevProject.Dependencies = { deploy, remove: makeRemover(nodes), show: screen.show }
+    const dependencies: DevProject.Dependencies = {
+      deploy,
+      remove: makeRemover(nodes),
+      show: screen.show,
+      packageFiles: new Map()
+    }
     const live = yield* Effect.forEach(bundles, (bundle) => DevFunctions.deploy(dependencies, bundle), {
       concurrency: 4
     })

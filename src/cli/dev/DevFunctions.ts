@@ -25,6 +25,7 @@ export interface Source {
 export interface Dependencies {
   readonly deploy: (bundle: DeployBundle.Bundle) => Effect.Effect<Deploy.Deployed, CommandError, Session>
   readonly show: (event: DevView.Event) => Effect.Effect<void>
+  readonly packageFiles: SourceWatch.PackageFiles
 }
 
 /** How long to wait before reporting a compile error. Editors may save in several steps, so the error may come from a
@@ -76,7 +77,7 @@ const contentOf = (bundle: DeployBundle.Bundle): Uint8Array => {
 /** Watches and redeploys one function until interrupted. `isLive` says whether the initial deploy succeeded. */
 export const follow = Effect.fnUntraced(
   function*(dependencies: Dependencies, { bundle: first, flags, path }: Source, isLive: boolean) {
-    const watch = yield* SourceWatch.make
+    const watch = yield* SourceWatch.make(dependencies.packageFiles)
     const { name } = first
     const last: { content: Uint8Array | undefined; isLive: boolean } = { content: contentOf(first), isLive }
     let reported = ""

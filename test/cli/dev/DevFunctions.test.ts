@@ -24,6 +24,7 @@ const follow = Effect.fnUntraced(function*(name: string, text: string, bundler: 
   const deploys = yield* Queue.unbounded<string>()
   const events = yield* Queue.unbounded<DevView.Event>()
   const around: DevFunctions.Dependencies = {
+    packageFiles: new Map(),
     show: (event) => event.event === "saved" ? Effect.void : Queue.offer(events, event),
     deploy: Effect.fnUntraced(function*({ code, assets }) {
       const deployed = Buffer.from(assets?.index ?? code).toString()

@@ -38,7 +38,7 @@ const passUntilDone = Effect.fnUntraced(function*(changed: Fiber.Fiber<void>) {
 /** Checks that the watcher fires after a change, and not before. */
 const notices = Effect.fnUntraced(
   function*(files: ReadonlyArray<string>, change: () => void) {
-    const watch = yield* SourceWatch.make
+    const watch = yield* SourceWatch.make(new Map())
     yield* watch.follow(files)
     const changed = yield* Effect.forkChild(watch.changed)
     yield* pass(50)
@@ -105,10 +105,24 @@ describe("SourceWatch", () => {
       yield* notices(files, () => fs.writeFileSync(join(folder, dependency), "new"))
     }))
 
+  it.effect("reports a change in a package to every watcher that shares it", () =>
+    Effect.gen(function*() {
+      const file = join(folderOf({ "node_modules/dep/index.js": "a" }), "node_modules/dep/index.js")
+      const packages: SourceWatch.PackageFiles = new Map()
+      const start = Effect.gen(function*() {
+        const watch = yield* SourceWatch.make(packages)
+        yield* watch.follow([file])
+        return yield* Effect.forkScoped(watch.changed)
+      })
+      const changes = yield* Effect.replicateEffect(Effect.tap(start, pass(3)), 3)
+      fs.writeFileSync(file, "new")
+      yield* Effect.forEach(changes, passUntilDone)
+    }).pipe(Effect.scoped))
+
   it.effect("waits for a file that is emptied before it is written", () =>
     Effect.gen(function*() {
       const folder = folderOf({ "a.ts": "a", "empty.ts": "" })
-      const watch = yield* SourceWatch.make
+      const watch = yield* SourceWatch.make(new Map())
       yield* watch.follow([join(folder, "a.ts"), join(folder, "empty.ts")])
       const changed = yield* Effect.forkChild(watch.changed)
       fs.writeFileSync(join(folder, "a.ts"), "")
@@ -121,7 +135,7 @@ describe("SourceWatch", () => {
   it.effect("reports when the set of watched files changes", () =>
     Effect.gen(function*() {
       const folder = folderOf({ "a.ts": "a", "b.ts": "b" })
-      const watch = yield* SourceWatch.make
+      const watch = yield* SourceWatch.make(new Map())
       assert.isTrue(yield* watch.follow([join(folder, "a.ts")]))
       assert.isFalse(yield* watch.follow([join(folder, "a.ts")]))
       assert.isTrue(yield* watch.follow([join(folder, "a.ts"), join(folder, "b.ts")]))
