@@ -24,6 +24,13 @@ export const namespaceOf = (path: string): string => path.slice(0, path.indexOf(
 export const keyOf = (path: string): string =>
   path.slice(path.indexOf(" ") + 1).replaceAll("\x01\x02", "\0").replaceAll("\x01\x03", "\x01")
 
+/** Orders paths by their UTF-8 bytes, as SQLite does. JavaScript's own order differs for surrogate pairs. */
+export const compare = (a: string, b: string): number => {
+  let at = 0
+  while (at < a.length && a.charCodeAt(at) === b.charCodeAt(at)) at++
+  return (a.codePointAt(at) ?? -1) - (b.codePointAt(at) ?? -1)
+}
+
 export const isInternal = (path: string): boolean => path.startsWith("!")
 
 /** A larger value is stored as a blob. */

@@ -308,7 +308,8 @@ export class Copy {
   ): Drafted {
     this.#requireActive(input.term)
     const table = this.#table
-    const draft = new Draft(table, this.#state.sequence, this.#gate, input)
+    const source = { get: table.makeReader(), totals: table.totals, usage: table.usage }
+    const draft = new Draft(source, this.#state.sequence, this.#gate, input)
     const results = input.submissions.map((submission) => draft.submit(submission))
     const { step } = this.#limits
     const tombstones = Math.min(step, Math.max(0, table.totals.tombstones - this.#limits.tombstones))

@@ -8,6 +8,7 @@ import * as Paths from "../Paths.ts"
 import * as Census from "./Census.ts"
 import * as ChangeLog from "./ChangeLog.ts"
 import { additions, columns, format, header, isIndexed, schema, toRow } from "./Format.ts"
+import { Gap } from "./Gap.ts"
 import * as Rows from "./Rows.ts"
 import { Tally } from "./Tally.ts"
 
@@ -26,6 +27,7 @@ const upsertRecord = `INSERT INTO records VALUES (?, ?, ?)
   ON CONFLICT DO UPDATE SET checksum = excluded.checksum, json = excluded.json`
 const selectRow = `SELECT ${columns} FROM rows WHERE path = ?`
 const selectHeader = `SELECT ${header} FROM rows WHERE path = ?`
+const countBetween = "SELECT count(*) FROM rows INDEXED BY sqlite_autoindex_rows_1 WHERE path BETWEEN ? AND ?"
 const selectAround = (column: string, where = "WHERE"): ReadonlyArray<string> => [
   `SELECT ${header} FROM rows ${where} ${column} < :value ORDER BY ${column} DESC LIMIT 2`,
   `SELECT ${header} FROM rows ${where} ${column} >= :value ORDER BY ${column} LIMIT 2`
@@ -72,8 +74,8 @@ export const adjust = (totals: Totals, row: Rows.Header, sign: 1 | -1): Totals =
 
 /** A damaged page can show an intact entry in the place of another. */
 const verifyOrder = (rows: ReadonlyArray<Partial<Rows.Header>>, index: keyof typeof neighbors): void => {
-  const keys = rows.map((row) => Buffer.from(row[index === "blob" ? index : "path"] ?? ""))
-  const isSorted = keys.every((key, i) => key.compare(keys[i - 1] ?? key) >= 0)
+  const keys = rows.map((row) => row[index === "blob" ? index : "path"] ?? "")
+  const isSorted = keys.every((key, i) => Paths.compare(key, keys[i - 1] ?? key) >= 0)
   if (!isSorted || new Set(rows.map(({ path }) => path)).size < rows.length) {
     throw new Rows.Damage("an index is out of order")
   }
@@ -203,7 +205,7 @@ export class Table {
     this.#pending.count(row, sign)
 
     const scrubbed = this.#scrubbed
-    if (scrubbed === undefined || Buffer.from(row.path).compare(Buffer.from(scrubbed.after)) > 0) return
+    if (scrubbed === undefined || Paths.compare(row.path, scrubbed.after) > 0) return
     this.#scrubbed = { ...scrubbed, totals: adjust(scrubbed.totals, row, sign) }
   }
 
@@ -227,10 +229,31 @@ export class Table {
     return row
   }
 
+  /** Returns a `get` that remembers the last gap it has verified. It is valid until the next change. */
+  makeReader(): Table["get"] {
+    let gap: Gap | undefined
+    return (path) => {
+      if (gap?.take(path) === true) return undefined
+
+      const row = this.#find<Row>(selectRow, path)
+      if (row === undefined) gap = this.#verifyGap(path)
+      return row
+    }
+  }
+
   /** A search that a damaged index entry has misled ends beside that entry. */
-  #verifyGap(value: string, index: keyof typeof neighbors = "path"): void {
+  #verifyGap(value: string, index: keyof typeof neighbors = "path"): Gap {
     const [before = [], after = []] = neighbors[index].map((sql) => this.#headers(sql, { value }))
     verifyOrder([...before.reverse(), ...after], index)
+    return new Gap(value, after[0]?.path)
+  }
+
+  /** Verifies that the rows which were inserted into a gap are adjacent. Only the first one's search was verified, and a
+   * damaged entry could have misled a later one. */
+  #verifyInserted(gap: Gap | undefined): void {
+    if (gap === undefined || gap.count === 1) return
+    const found = this.#number(countBetween, gap.first, gap.last)
+    if (found !== gap.count) throw new Rows.Damage("an index is out of order")
   }
 
   /** Returns the blobs of the rows that were replaced. A fill need not verify its misses, because it ends by comparing
@@ -243,22 +266,34 @@ export class Table {
       if (old !== undefined) {
         this.#count(old, -1)
         if (old.blob !== null) released.push(old.blob)
-      } else if (!isFill) this.#verifyGap(path)
+      }
       return old
     }
     for (const path of removed) {
-      release(path)
+      if (release(path) === undefined && !isFill) this.#verifyGap(path)
       this.#prepare("DELETE FROM rows WHERE path = ?").run(path)
     }
+
+    let gap: Gap | undefined
     for (const row of rows) {
-      const { blob, checksum, digest, expiresAt, metadata, path, sequence, size, value, writer } = row
-      const old = release(path)
-      const keepsIndexes = old?.size === size && old.expiresAt === expiresAt && old.blob === blob
-      if (keepsIndexes) this.#prepare(update).run(writer, sequence, digest, checksum, metadata, value, path)
-      else this.#prepare(upsert).run(path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value)
-      this.#count(row, 1)
+      let old: Rows.Header | undefined
+      if (gap?.take(row.path) !== true) {
+        this.#verifyInserted(gap)
+        old = release(row.path)
+        gap = old === undefined && !isFill ? this.#verifyGap(row.path) : undefined
+      }
+      this.#write(row, old)
     }
+    this.#verifyInserted(gap)
     return released
+  }
+
+  #write(row: Row, old: Rows.Header | undefined): void {
+    const { blob, checksum, digest, expiresAt, metadata, path, sequence, size, value, writer } = row
+    const keepsIndexes = old?.size === size && old.expiresAt === expiresAt && old.blob === blob
+    if (keepsIndexes) this.#prepare(update).run(writer, sequence, digest, checksum, metadata, value, path)
+    else this.#prepare(upsert).run(path, writer, sequence, expiresAt, size, blob, digest, checksum, metadata, value)
+    this.#count(row, 1)
   }
 
   /** Records that a fill would replace or remove a row. Any change to that row cancels this. */

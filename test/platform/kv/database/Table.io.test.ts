@@ -25,12 +25,21 @@ const rows = Array.from({ length: 10 }, (_, i) =>
   ))
 const live = rows.filter((row) => Rows.isLive(row, now)).map(({ path }) => path)
 const blobs = ["b0", "b1", "b2"]
+/** New rows that share the gaps between the others. */
+const added = rows.flatMap(({ path }) =>
+  ["1", "2", "3"].map((suffix) => Rows.make(path + suffix, { writer: "w", sequence: 20 }, { value }))
+)
 
 /** Each check must either hold or throw. */
 const checks: Record<string, (table: Table, database: DatabaseSync) => boolean> = {
   ...Object.fromEntries(
     rows.map(({ checksum, path }) => [`get ${path}`, (table: Table) => table.get(path)?.checksum === checksum])
   ),
+  read: (table) => {
+    const get = table.makeReader()
+    const paths = [...rows, ...added].map(({ path }) => path).sort()
+    return paths.flatMap((path) => get(path)?.path ?? []).join() === rows.map(({ path }) => path).join()
+  },
   list: (table) => table.list("n ", "", 100).map(({ path }) => path).join() === rows.map(({ path }) => path).join(),
   compare: (table) =>
     table.identify("n", undefined, 100).map(({ path }) => table.get(path)?.path).join() ===
@@ -45,8 +54,30 @@ const checks: Record<string, (table: Table, database: DatabaseSync) => boolean> 
     const before = table.totals.rows
     table.change({ rows, removed: [] })
     return table.totals.rows === before
+  },
+  insert: (table) => {
+    table.change({ rows: added, removed: [] })
+    return added.every(({ checksum, path }) => table.get(path)?.checksum === checksum)
   }
 }
+
+it("reads and writes runs of keys as it does single keys, in the order of their bytes", () => {
+  const table = new Table(new DatabaseSync(":memory:"))
+  const write = (...keys: ReadonlyArray<string>) => {
+    const made = keys.map((key) => Rows.make(`n ${key}`, { writer: "w", sequence: 1 }, { value }))
+    table.transact(() => table.change({ rows: made, removed: [] }))
+  }
+  // JavaScript would sort the emoji before U+FFFD.
+  const keys = ["a", "b", "c", "d", "\ufffd", "😀", "😁"]
+
+  write("c", "😀")
+  const get = table.makeReader()
+  expect(keys.filter((key) => get(`n ${key}`) !== undefined)).toEqual(["c", "😀"])
+
+  write("a", "b", "b", ...keys)
+  expect(table.totals.rows).toBe(keys.length)
+  table.verifyTotals()
+})
 
 it("gives no wrong result and deletes nothing, whichever bit of an index is flipped", () => {
   const dir = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-kv-"))
