@@ -12,7 +12,7 @@ import type { GatewayLink } from "../../contract/LinkApi.ts"
 import * as KvLink from "../../contract/protocol/KvLink.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Lazy from "../lazy/Lazy.ts"
-import type { Outcome } from "./Client.ts"
+import type { Caller, Outcome } from "./Client.ts"
 import type { Departure } from "./Holder.ts"
 import { KvDisk } from "./KvDisk.ts"
 import type { KvNode, Requirements } from "./KvNode.ts"
@@ -22,6 +22,8 @@ import * as Layout from "./Layout.ts"
 
 export class Kv extends Context.Service<Kv, {
   readonly run: (operation: KvLink.Operation) => Effect.Effect<Outcome>
+  /** Runs operations concurrently, without a fiber for each. */
+  readonly runAll: (operations: ReadonlyArray<KvLink.Operation>) => Effect.Effect<ReadonlyArray<Outcome>>
   readonly awaitChange: KvNode["awaitChange"]
   readonly namespaces: KvNode["namespaces"]
   readonly scan: KvNode["scan"]
@@ -43,6 +45,27 @@ export interface Options {
 }
 
 const withNode = Lazy.fromImport(() => import("./KvNode.ts"))
+
+/** Waits for a callback, and tells the store if its caller is interrupted. */
+const awaitResult = <A>(start: (done: (result: A) => void, caller: Caller) => void): Effect.Effect<A> =>
+  Effect.callback((resume) => {
+    const caller = { isCanceled: false }
+    start((result) => resume(Effect.succeed(result)), caller)
+    return Effect.sync(() => void (caller.isCanceled = true))
+  })
+
+const runAll = (post: KvNode["post"], operations: ReadonlyArray<KvLink.Operation>) =>
+  awaitResult<ReadonlyArray<Outcome>>((done, caller) => {
+    const results: Array<Outcome> = []
+    let left = operations.length
+    if (left === 0) done(results)
+    for (const [at, operation] of operations.entries()) {
+      post(operation, (result) => {
+        results[at] = result
+        if (--left === 0) done(results)
+      }, caller)
+    }
+  })
 
 export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): Layer.Layer<Kv, never, Requirements> =>
   Layer.effect(Kv)(Effect.gen(function*() {
@@ -89,12 +112,8 @@ export const layer = ({ link, maxBytes = KvLink.defaultStoreBytes }: Options): L
     const ifExists = <A, E>(use: (found: KvNode) => Effect.Effect<A, E>, otherwise: NoInfer<A>) =>
       Effect.flatMap(exists, (yes) => yes ? Effect.flatMap(node.get, use) : Effect.succeed(otherwise))
     return {
-      run: (operation) =>
-        Effect.callback((resume) => {
-          const caller = { isCanceled: false }
-          post(operation, (result) => resume(Effect.succeed(result)), caller)
-          return Effect.sync(() => void (caller.isCanceled = true))
-        }),
+      run: (operation) => awaitResult((done, caller) => post(operation, done, caller)),
+      runAll: (operations) => runAll(post, operations),
       awaitChange,
       exists,
       namespaces: ifExists((found) => found.namespaces, []),

@@ -132,6 +132,7 @@ export const services = (cluster: CatalogCluster, node: string, overrides: Overr
       review: () => Effect.undefined,
       run: ({ _tag }) =>
         _tag === "Put" ? Effect.succeed({ _tag: "Written", version: "1" }) : Effect.die(`unexpected ${_tag}`),
+      runAll: (operations) => Effect.succeed(operations.map(() => ({ _tag: "Written", version: "1" }))),
       ...overrides.kv
     }),
     Layer.mock(Sealing)({}),
