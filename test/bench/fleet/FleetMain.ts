@@ -15,6 +15,7 @@ import * as Spread from "./Spread.ts"
 import * as Starts from "./Starts.ts"
 import * as Stateful from "./Stateful.ts"
 import * as Trace from "./Trace.ts"
+import * as Waits from "./waits/Waits.ts"
 
 const [name, ...pairs] = process.argv.slice(2)
 
@@ -27,12 +28,15 @@ const usage = (problem: string): never => {
 
 const step = name === "realistic" ? "(gradual|rotate|restart|add|upgrade|misbehave)" : "(restart|add|upgrade)"
 
+const part = `(${Waits.names.join("|")})`
+
 const formats: Readonly<Record<string, RegExp>> = {
   isolation: /^(required|off)$/,
   timers: /^(aligned|random)$/,
   sizes: /^[1-9]\d*(,[1-9]\d*)*$/,
   nodes: /^[1-9]\d*$/,
   steps: new RegExp(`^(?!.*upgrade.*upgrade)${step}(,${step})*$`),
+  parts: new RegExp(`^${part}(,${part})*$`),
   driver: /^(in-place|processes)$/,
   kind: /^(handler|app|command)$/,
   kinds: /^(plain|read|write)(,(plain|read|write))*$/,
@@ -68,7 +72,8 @@ const scenarios = new Map([
   ["changes", () => Changes.run(parse(Changes.defaults))],
   ["realistic", () => Realistic.run(parse(Realistic.defaults))],
   ["project", () => Project.run(parse(Project.defaults))],
-  ["hogs", () => Hogs.run(parse(Hogs.defaults))]
+  ["hogs", () => Hogs.run(parse(Hogs.defaults))],
+  ["waits", () => Waits.run(parse(Waits.defaults))]
 ])
 const run = scenarios.get(name ?? "") ?? usage(`unknown scenario; use ${[...scenarios.keys()].join(", ")}`)
 if (process.env["SCRATCH"] === undefined) usage("the scenarios need their own namespaces")

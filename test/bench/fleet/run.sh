@@ -10,6 +10,7 @@ fi
 if [[ "${1:-}" =~ ^(spread|curve|light)$ || "$*" == *workerd=1* || "$*" == *against=workerd* ]]; then
   "$node" "$(dirname "$0")/WorkerdMain.ts" || exit 2
 fi
+if [[ "${1:-}" == waits ]]; then "$node" "$(dirname "$0")/waits/InstallMain.ts" || exit 2; fi
 if [[ "${1:-}" =~ ^(stateful|everyday)$ ]]; then . "$rig/../kv/baselines.sh"; fi
 
 # The next release is made from the checkout's package, even if CLI names another.
