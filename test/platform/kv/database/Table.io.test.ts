@@ -25,9 +25,10 @@ const rows = Array.from({ length: 10 }, (_, i) =>
   ))
 const live = rows.filter((row) => Rows.isLive(row, now)).map(({ path }) => path)
 const blobs = ["b0", "b1", "b2"]
-/** New rows that share the gaps between the others. */
-const added = rows.flatMap(({ path }) =>
-  ["1", "2", "3"].map((suffix) => Rows.make(path + suffix, { writer: "w", sequence: 20 }, { value }))
+/** New rows that share one gap. Each insert changes the entries that the next search compares. */
+const added = Array.from(
+  "abcdefghijkl",
+  (suffix) => Rows.make(`n k2y${suffix}`, { writer: "w", sequence: 20 }, { value })
 )
 
 /** Each check must either hold or throw. */
@@ -54,10 +55,6 @@ const checks: Record<string, (table: Table, database: DatabaseSync) => boolean> 
     const before = table.totals.rows
     table.change({ rows, removed: [] })
     return table.totals.rows === before
-  },
-  insert: (table) => {
-    table.change({ rows: added, removed: [] })
-    return added.every(({ checksum, path }) => table.get(path)?.checksum === checksum)
   }
 }
 
@@ -148,4 +145,35 @@ it("notices an outdated index page whose row ID has been reused", () => {
 
   expect(() => table.verifyTotals()).toThrow(Rows.Damage)
   database.close()
+})
+
+it("misplaces no key of a run, whichever entry of the index has changed its order", () => {
+  const dir = Fs.mkdtempSync(Path.join(tmpdir(), "shoal-kv-"))
+  onTestFinished(() => Fs.rmSync(dir, { recursive: true }))
+  const file = Path.join(dir, "store.db")
+  const original = new DatabaseSync(file)
+  const others = Array.from(
+    { length: 40 },
+    (_, i) => Rows.make(`n k${10 + i}`, { writer: "w", sequence: 1 }, { value })
+  )
+  const filled = new Table(original)
+  filled.transact(() => filled.change({ rows: others, removed: [] }))
+  const index = original.prepare("SELECT rootpage FROM sqlite_schema WHERE name = 'sqlite_autoindex_rows_1'").get()
+  original.close()
+  const intact = Fs.readFileSync(file)
+
+  const insertAfterDamage = (path: string, letter: string): string => {
+    const bytes = Buffer.from(intact)
+    bytes.write(letter, intact.indexOf(path, (Number(index?.["rootpage"]) - 1) * 4096))
+    Fs.writeFileSync(file, bytes)
+    using database = new DatabaseSync(file)
+    const table = new Table(database)
+    database.exec("BEGIN")
+    if (Result.isFailure(Result.try(() => table.change({ rows: added, removed: [] })))) return "noticed"
+
+    const order = database.prepare("SELECT path FROM rows ORDER BY path").all().map((row) => row["path"]).join()
+    return order.includes(["n k29", ...added.map((row) => row.path), "n k30"].join()) ? "in order" : "misplaced"
+  }
+  const outcomes = others.flatMap(({ path }) => ["a", "z"].map((letter) => insertAfterDamage(path, letter)))
+  expect(new Set(outcomes)).toEqual(new Set(["in order", "noticed"]))
 })
