@@ -9,9 +9,11 @@ import type * as Link from "./protocol/Link.ts"
 import type * as SqlLink from "./protocol/SqlLink.ts"
 import type * as TaskLink from "./protocol/TaskLink.ts"
 import type * as Warm from "./protocol/Warm.ts"
+import type * as WorkflowTicket from "./protocol/WorkflowTicket.ts"
 import type { Search, UnsavedData } from "./UnsavedData.ts"
 
-/** `LinkServer` handles these methods, except that `Jobs` handles those for jobs, and `Kv` those for the store. */
+/** `LinkServer` handles these methods, except that `Jobs` handles those for jobs, `Kv` those for the store, and
+ * `Rescue` the one for workflows. */
 export interface ControlApi {
   /** Looks up where a version is warm. If it runs nowhere, the lookup also requests its start lease. */
   readonly locate: Request<string, { readonly nodes: ReadonlyArray<Link.NodeRef>; readonly lease: Link.Lease }>
@@ -44,6 +46,7 @@ export interface ControlApi {
   readonly kvAwait: Request<KvLink.Await, KvLink.Changed>
   /** Passes a port to the database thread, which answers each `LeasedRead` on it. The port closes with that thread. */
   readonly kvPort: Notification<Port>
+  readonly lostRuns: Notification<WorkflowTicket.Lost>
   /** Records that this node has a running instance of a version, and releases the start lease. */
   readonly started: Notification<string>
   /** Removes this node's route after a version's last instance stops. */
@@ -77,8 +80,11 @@ export interface ControlApi {
 
 /** `Gateway` handles these methods. */
 export interface GatewayApi {
-  /** Sent at startup and after every change. `epoch` is the current master's epoch, or 0 if there is no master. */
-  readonly view: Notification<{ readonly epoch: number; readonly members: ReadonlyArray<Link.Member> }>
+  /** Sent at startup and after every change. `epoch` is the current master's epoch, or 0 if there is no master.
+   * `hasOldNode` is set while a member lacks feature level 10. */
+  readonly view: Notification<
+    { readonly epoch: number; readonly members: ReadonlyArray<Link.Member>; readonly hasOldNode?: boolean }
+  >
   /** The whole catalog is sent in batches at startup, followed by incremental updates. */
   readonly catalog: Notification<Link.Functions>
   /** Renews or revokes the lease on this node's copy of the key-value store. `KvServer` handles it. */

@@ -35,6 +35,7 @@ import * as MetricCleanup from "../platform/telemetry/MetricCleanup.ts"
 import * as Telemetry from "../platform/telemetry/Telemetry.ts"
 import * as Tokens from "../platform/tokens/Tokens.ts"
 import type * as Volumes from "../platform/volumes/Volumes.ts"
+import * as Rescue from "../platform/workflows/Rescue.ts"
 import * as ConnectionFailover from "./ConnectionFailover.ts"
 import * as LinkServer from "./gateway/LinkServer.ts"
 import * as NodeBackground from "./NodeBackground.ts"
@@ -100,7 +101,7 @@ export const layer = <VolumesR, JobsA, JobsR, UpgradesE, UpgradesR, AcmeR>(
     andThen(drivers.upgrades),
     andThen(RolloutController.layer),
     andThen(ScheduleWatcher.layer),
-    andThen(OffsiteWatcher.layer),
+    andThen(Layer.merge(OffsiteWatcher.layer, Rescue.layer(gateway.link))),
     andThen(Layer.merge(MetricCleanup.layer, PreviewExpiry.layer)),
     andThen(Deployer.layer({ granted: config.grants?.map((_) => _.function) ?? [] })),
     andThen(Health.layerDoctor({ requiresToken: config.adminAuth !== "off" })),

@@ -289,6 +289,10 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "dropped a signal for the execution",
       "It exceeded a [limit](limits.md#workflows), and its sender got that error."
     ],
+    [
+      "an execution continues in a job",
+      "Its [first run](workflow-details.md#inline-runs) was cut short, as by a timeout or an outage. Nothing is lost."
+    ],
     ["dropped a workflow job that is malformed", "Something other than Shoal enqueued a job at the workflows' path."],
     [
       "job failed and will be retried",

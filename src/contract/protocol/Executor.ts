@@ -254,6 +254,8 @@ export interface Instance {
   /** Resolves when the instance exits, or when it starts draining after an uncaught exception. A draining instance
    * accepts no new calls. */
   readonly exited: Promise<ExitReason>
+  /** Resolves once its code has stopped running, if that can be later than `exited`. */
+  readonly unloaded?: Promise<unknown>
 }
 
 /** An instance's watches of the key-value store. */

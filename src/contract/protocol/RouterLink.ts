@@ -24,13 +24,16 @@ export interface StopOptions {
   readonly unlessHandled: boolean
 }
 
-export interface Instance {
+export interface Instance<Context = unknown> {
   readonly name: string
   /** `TestFunctions` has none. */
   readonly version?: string
   /** Runs `dispose` within the shutdown grace. Unlike a SIGTERM listener, it does not count as background work. With
    * `unlessHandled`, it is skipped if the function handles the signal, because that listener may need the resources. */
   readonly onStop: (dispose: () => unknown, options?: StopOptions) => void
+  /** Runs `work` as a call of its own, with the third argument of a fetch handler. Returns false if that is impossible at
+   * the moment. A node on 0.11.0 lacks it. */
+  readonly detach?: (work: (context: Context) => Promise<void>) => boolean
   /** Under `TestFunctions`, an Effect `Context` with the test's clock and the like. */
   readonly services?: unknown
 }

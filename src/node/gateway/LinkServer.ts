@@ -21,6 +21,7 @@ import { StartupChecks } from "../../contract/StartupCheck.ts"
 import * as Background from "../../library/actor/Background.ts"
 import { ClusterManager } from "../../library/cluster/ClusterManager.ts"
 import type { ClusterView } from "../../library/cluster/state/ClusterView.ts"
+import * as FeatureLevel from "../../library/cluster/state/FeatureLevel.ts"
 import type * as Channel from "../../os/Channel.ts"
 import { AdminHandler } from "../../platform/api/AdminHandler.ts"
 import { Catalog } from "../../platform/catalog/Catalog.ts"
@@ -53,6 +54,7 @@ export class LinkServer extends Context.Service<LinkServer, {
 
 const toView = (view: ClusterView): GatewayApi["view"]["input"] => ({
   epoch: view.reign?.epoch ?? 0,
+  ...FeatureLevel.lagging(view.members, FeatureLevel.v10).length > 0 && { hasOldNode: true },
   members: view.members.map(({ bootId, id, meta, startedAt, status }) => ({
     id,
     bootId,
@@ -114,7 +116,7 @@ const makeHandlers = (
     readonly memory: MemoryShortages.Recorder
     readonly discarded: DiscardedData.Recorder
   }
-): Channel.Handlers<Omit<ControlApi, "offerJob" | "cancelJob" | "kv" | "kvAwait" | "kvPort">> => ({
+): Channel.Handlers<Omit<ControlApi, "offerJob" | "cancelJob" | "kv" | "kvAwait" | "kvPort" | "lostRuns">> => ({
   locate: (version, { end }) =>
     fork(
       "locate",

@@ -29,7 +29,9 @@ import { Capacity, measurePools } from "./instances/Capacity.ts"
 import * as InstanceStart from "./instances/InstanceStart.ts"
 import * as ScalingPolicy from "./instances/ScalingPolicy.ts"
 import { StartupProbe } from "./instances/StartupProbe.ts"
+import * as InlineGate from "./kv/InlineGate.ts"
 import { KvAccess } from "./kv/KvAccess.ts"
+import type { Options as KvOptions } from "./kv/KvServer.ts"
 import type { Log } from "./Log.ts"
 import { GatewayMetrics } from "./metrics/GatewayMetrics.ts"
 import type { Telemetry } from "./metrics/Telemetry.ts"
@@ -207,7 +209,8 @@ const assemble = (options: Options, bound: ReadonlySet<string>): Parts => {
   const routes = RouteCache.make({ capacity: tuned.routes, freshMs: tuned.freshMs })
   const values = new ValueFeed()
   const unsealer = new Unsealer.Unsealer(values, options.sealingKeys)
-  const { kv, sql } = makeStores(options, { clock, metrics, peers, hasLeft: () => dispatcher.hasLeft })
+  const mayRunInline: KvOptions["mayRunInline"] = (version) => InlineGate.isOpen(known, dispatcher, version)
+  const { kv, sql } = makeStores(options, { clock, metrics, peers, mayRunInline, hasLeft: () => dispatcher.hasLeft })
   const dispatcher: Dispatcher = new Dispatcher({
     ...tuned,
     kv,
@@ -287,9 +290,21 @@ const makeFront = (
 /** Instances reach their databases through the store's listener, and a database's process reaches its keys there. */
 const makeStores = (
   { executor, link, listen, log, self }: Options,
-  parts: Pick<Parts, "metrics" | "peers"> & { readonly clock: Clock.Clock; readonly hasLeft: () => boolean }
+  parts: Pick<Parts, "metrics" | "peers"> & Pick<KvOptions, "clock" | "mayRunInline"> & {
+    readonly hasLeft: () => boolean
+  }
 ): Pick<Parts, "kv" | "sql"> => {
-  const kv: KvAccess = new KvAccess({ link, clock: parts.clock, log, listen, query: (request) => sql.run(request) })
+  const { clock, mayRunInline } = parts
+  const stamp = { id: self.id, bootId: self.bootId }
+  const kv: KvAccess = new KvAccess({
+    link,
+    clock,
+    log,
+    listen,
+    stamp,
+    mayRunInline,
+    query: (request) => sql.run(request)
+  })
   const sql = new SqlAccess({ ...parts, executor, kv, log, self: self.id })
   return { kv, sql }
 }
@@ -355,6 +370,7 @@ interface ControlState {
   delayedBy?: string | undefined
   rejection?: string | undefined
   isMixed?: boolean | undefined
+  hasOldNode?: boolean | undefined
   /** Whether the executor has ever started a worker. */
   executor: boolean
   epoch: number
@@ -403,6 +419,7 @@ const makeHandlers = (
       peers.update(view.members)
       sql.router?.onMembers()
       known.members = view.members
+      known.hasOldNode = view.hasOldNode
       moves.onMembers(view.members)
       dispatcher.checkPinned()
       if (known.canaries !== undefined) updateCanaries()
@@ -524,8 +541,10 @@ const startServing = async (parts: Parts, { bound, data, http, publicListeners }
     served: () => served,
     takeAddress: async (descriptor) => serve(await listeners.take(descriptor)),
     yieldAddress: () => listeners.yield(),
-    windDown: (plan) => {
+    windDown: async (plan) => {
       sweeper.wake()
+      // Once the node has left, the master would take these runs for lost.
+      await parts.kv.finishInlineRuns()
       return drain.windDown(plan)
     },
     drain: async (lingerMs = 0) => {

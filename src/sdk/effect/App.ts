@@ -55,7 +55,11 @@ const start = async <E>(
   options?: RouterLink.StopOptions
 ): Promise<Served> => {
   Reporting.continueTraces()
-  const defaults = Context.add(Defaults.make(instance), Triggers.Triggers, new Map())
+  const shared: { context?: Context.Context<never> } = {}
+  const defaults = Defaults.make(instance).pipe(
+    Context.add(Triggers.Triggers, new Map()),
+    Context.add(Triggers.AppContext, () => shared.context)
+  )
   const run = Effect.runPromiseWith(defaults)
   const scope = Scope.makeUnsafe()
   const built = await run(Effect.onError(
@@ -65,6 +69,7 @@ const start = async <E>(
   instance?.onStop(() => run(Scope.close(scope, Exit.void)), options)
 
   const context = Reporting.withReporter(Context.merge(defaults, built))
+  shared.context = context
   const triggers = Context.get(context, Triggers.Triggers)
   /* oxlint-disable effecttsgo/any-unknown-in-error-context -- the router's own; it becomes a response */
   const routes = Context.get(context, HttpRouter.HttpRouter).asHttpEffect()

@@ -24,6 +24,11 @@ export class Triggers extends Context.Service<
   Map<string, (request: HttpServerRequest) => Effect.Effect<HttpServerResponse.HttpServerResponse>>
 >()("shoal/functions/Triggers") {}
 
+/** Returns the services that every call of the function begins with, once its layer has been built. */
+export const AppContext = Context.Reference<() => Context.Context<never> | undefined>("shoal/functions/AppContext", {
+  defaultValue: () => () => undefined
+})
+
 /** The requirements of a layer whose handler needs `R`. Each attempt has its own `Call` and scope. */
 export type Requirements<R> = Triggers | Exclude<R, Call | Scope.Scope>
 

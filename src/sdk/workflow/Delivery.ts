@@ -1,13 +1,14 @@
 /** Handles a `WorkflowJob`: applies its event, runs the execution for as long as it can, and enqueues what remains. If it
  * rejects, the job is retried. */
 import { KvError } from "../kv/KvError.ts"
+import type { Transaction } from "../kv/Namespace.ts"
 import * as Execution from "./Execution.ts"
 import { type Executions, hasStarted } from "./Executions.ts"
 import type { Verdict } from "./Journal.ts"
 import { Abandoned, Ledger, requireLock } from "./Ledger.ts"
 import { LimitError } from "./Records.ts"
-import { maxWaitMs, type Reservation } from "./Reservations.ts"
 import * as Rewind from "./Rewind.ts"
+import * as Tickets from "./Tickets.ts"
 
 type Stored = Execution.Execution | undefined
 
@@ -24,8 +25,11 @@ export interface Job {
   readonly replay: (ledger: Ledger) => Promise<Verdict>
 }
 
-interface Attempt extends Job {
+interface ValidJob extends Job {
   readonly message: Execution.Message
+}
+
+interface Attempt extends ValidJob {
   readonly lock: Execution.Lock
   readonly yieldAt: number
   readonly stopAt: number
@@ -55,12 +59,18 @@ export const register = (executions: Executions, version: string, workflow: stri
   return within(startupMs, attempt(maxRegistrations))
 }
 
+/** Whether an execution has finished, or waits only for events that bring their own jobs. */
+const needsNoJob = ({ alarm, state }: Execution.Execution): boolean => state !== "running" && alarm === undefined
+
 /** Stores the end of a run. If there is more to do and time to do it, the job keeps the lock. */
 const conclude = (job: Attempt, began: Execution.Execution, verdict: Verdict): Promise<Stored> => {
   const { executions, lock, message, yieldAt } = job
-  return executions.update(message, (old, tx) => {
-    const current = requireLock(began, old)
+  const change = (current: Execution.Execution, tx: Transaction): Execution.Execution => {
     if (verdict._tag === "Ended") {
+      // The last step's own commit would have found this. The step counts as stopped, and the next run ends as cancelled.
+      if (verdict.hasUnsaved && current.interrupt === "unsafe") {
+        return Execution.release(current, began, { _tag: "Yielded" }, executions.now())
+      }
       return executions.end(current, tx, { ...verdict, isComplete: current.signals === verdict.signals })
     }
 
@@ -68,6 +78,12 @@ const conclude = (job: Attempt, began: Execution.Execution, verdict: Verdict): P
     const released = Execution.release(current, began, verdict, now)
     const isOver = released.state === "running" && (now > yieldAt || verdict._tag === "Yielded")
     return isOver ? released : Execution.claim(released, lock, now)
+  }
+
+  return executions.update(message, (old, tx) => {
+    const next = change(requireLock(began, old), tx)
+    if (Execution.isInline(lock) && needsNoJob(next)) tx.delete(executions.keys.ticket(lock.token))
+    return next
   }, { hasLock: true })
 }
 
@@ -88,17 +104,20 @@ const noteProblem = async (
 
 const advance = async (job: Attempt, began: Execution.Execution): Promise<Stored> => {
   const { executions, message: { id, workflow }, signal, stopAt, yieldAt } = job
+  let ledger: Ledger
   let verdict: Verdict
   try {
-    verdict = await job.replay(
-      await Ledger.open({ executions, address: { workflow, id }, began, yieldAt, stopAt, signal })
-    )
+    ledger = await Ledger.open({ executions, address: { workflow, id }, began, yieldAt, stopAt, signal })
+    verdict = await job.replay(ledger)
   } catch (error) {
     // The job logs the first error, which says more than a second one would.
     if (!signal.aborted) await within(maxMarginMs / 2, Promise.allSettled([noteProblem(job, began, error)]))
     throw error
   }
-  return conclude(job, began, verdict)
+
+  // A replay would repeat the step whose outcome this commit records.
+  const store = (): Promise<Stored> => conclude(job, began, verdict)
+  return verdict._tag === "Ended" && verdict.hasUnsaved ? ledger.persist(store) : store()
 }
 
 /** Whatever is left to do must have a job before this one ends. */
@@ -122,20 +141,6 @@ const handOver = async ({ executions, id: job, message }: Attempt, execution: Ex
   else await executions.enqueue(next, lock.until + maxMarginMs, { idempotencyKey })
 }
 
-/** Returns the execution if its start has reserved the lock for this job, and for long enough. */
-const findReserved = async (
-  { deadline, executions, id }: Job,
-  address: Execution.Address,
-  { stored, token }: Reservation
-): Promise<Stored> => {
-  if (await within(maxWaitMs, stored.promise) !== true) return undefined
-
-  // A signal or an interrupt may have arrived since.
-  const current = await executions.read(address)
-  const lock = current?.lock
-  return lock?.token === token && lock.job === id && lock.until >= deadline ? current : undefined
-}
-
 /** Applies the job's event, and takes the lock if it is free. */
 const claim = async ({ executions, lock, message }: Attempt): Promise<Stored> => {
   const { event } = message
@@ -145,7 +150,14 @@ const claim = async ({ executions, lock, message }: Attempt): Promise<Stored> =>
   try {
     return await executions.update(message, async (old, tx) => {
       const next = await executions.apply(old, event, tx)
-      return next && Execution.claim(next, lock, executions.now())
+      if (next === undefined) return undefined
+
+      const now = executions.now()
+      const claimed = Execution.claim(Execution.forfeit(next, message.takesOver, now), lock, now)
+      // No gateway knows of a ticket that a restore has brought back.
+      const former = next.lock === claimed.lock ? undefined : next.lock
+      if (former !== undefined && Execution.isInline(former)) tx.delete(executions.keys.ticket(former.token))
+      return claimed
     })
   } catch (error) {
     if (!(error instanceof LimitError)) throw error
@@ -154,8 +166,36 @@ const claim = async ({ executions, lock, message }: Attempt): Promise<Stored> =>
   }
 }
 
+const toAttempt = (job: ValidJob, token: string): Attempt => {
+  const { deadline, executions, id } = job
+  const now = executions.now()
+  const stopAt = deadline - Math.min(maxMarginMs, (deadline - now) / 10)
+  return { ...job, lock: { job: id, token, until: deadline }, stopAt, yieldAt: (now + deadline) / 2 }
+}
+
+const runWhileLocked = async (job: Attempt, claimed: Stored): Promise<Stored> => {
+  let execution = claimed
+  while (execution?.lock?.token === job.lock.token) execution = await advance(job, execution)
+  return execution
+}
+
+/** Runs an execution whose start has taken its lock, with `job.id` as the token. If it rejects, the ticket may remain. */
+export const runInline = async (
+  job: ValidJob,
+  began: Execution.Execution,
+  onConcluded: (execution: Stored) => void
+): Promise<void> => {
+  const own = toAttempt(job, job.id)
+  const execution = await runWhileLocked(own, began)
+  onConcluded(execution)
+  if (execution === undefined || needsNoJob(execution)) return
+
+  await handOver(own, execution)
+  await Tickets.remove(job.executions, job.id)
+}
+
 export const handle = async (job: Job): Promise<void> => {
-  const { deadline, executions, message } = job
+  const { executions, message } = job
   if (message === undefined) return console.error("dropped a workflow job that is malformed")
   const { event, namespace = executions.namespace } = message
   if (namespace !== (executions.namespace ?? namespace)) {
@@ -164,21 +204,12 @@ export const handle = async (job: Job): Promise<void> => {
     )
   }
 
-  const { reservations } = executions
   const startedAt = executions.now()
-  reservations.timeoutMs = deadline - startedAt
-  const reservation = event._tag === "Start" ? reservations.take(event.reservation) : undefined
-  const reserved = reservation && await findReserved(job, message, reservation)
+  const own = toAttempt({ ...job, message }, crypto.randomUUID())
+  const claimed = await claim(own)
+  const alarm = claimed?.alarm
+  const execution = await runWhileLocked(own, claimed)
 
-  const lock = { job: job.id, token: reserved?.lock?.token ?? crypto.randomUUID(), until: deadline }
-  const stopAt = deadline - Math.min(maxMarginMs, (deadline - startedAt) / 10)
-  const own: Attempt = { ...job, message, lock, stopAt, yieldAt: (startedAt + deadline) / 2 }
-
-  let execution = reserved ?? await claim(own)
-  const alarm = execution?.alarm
-  while (execution !== undefined && execution.lock?.token === lock.token) execution = await advance(own, execution)
-
-  reservation?.concluded.resolve(execution)
   // The transaction that starts it may still commit.
   if (event._tag === "Adopt" && !hasStarted(execution) && startedAt < event.until) {
     const waitedMs = startedAt - (event.until - Execution.adoptionMs)

@@ -1,7 +1,8 @@
 /** The stored record of one workflow execution, and its transitions. Times are in Unix milliseconds. PURE.
  *
  * Invariants: every event is in a job before it is applied, and that job is retried until it succeeds. Before it does,
- * the execution has finished, is locked by another job, has a job for its next timer, or waits only for other events. */
+ * the execution has finished, is locked by another job, has a job for its next timer, or waits only for other events.
+ * The run that an instance begins with the start has a ticket in place of its job. See `Inline`. */
 
 /** A record of format 1 keeps it until a run takes its lock, because its function may still be that of 0.11.0. */
 export const format = 2
@@ -12,7 +13,7 @@ export type Reason = { readonly error: unknown } | { readonly defect: unknown } 
 export type Outcome = { readonly value?: unknown } | { readonly reasons: ReadonlyArray<Reason> }
 
 /** - `unstarted`: a signal has arrived before the start.
- * - `running`: it has a job that is running, queued or waiting for a retry.
+ * - `running`: it runs inline, or has a job that is running, queued or waiting for a retry.
  * - `waiting`: it needs a signal, a timer or a child's result.
  * - `suspended`: it is paused, or has failed under `SuspendOnFailure`, and needs `resume`. */
 export const openStates = ["running", "suspended", "waiting", "unstarted"] as const
@@ -32,7 +33,8 @@ export interface Reference extends Address {
 }
 
 export interface Lock {
-  /** Its next attempt takes the lock over at once, so the queue is the failure detector, and nothing is renewed. */
+  /** Its next attempt takes the lock over at once, so the queue is the failure detector, and nothing is renewed. An
+   * inline run has its call's ID here, and as its token. */
   readonly job: string
   /** Names one attempt. */
   readonly token: string
@@ -109,8 +111,7 @@ export interface Start extends Pick<Execution, "api"> {
 }
 
 export type Event =
-  /** See `Reservations`. */
-  | Start & { readonly _tag: "Start"; readonly reservation?: string | undefined }
+  | Start & { readonly _tag: "Start" }
   /** Runs an execution that a transaction starts. If that has not committed by `until`, it writes the key `fence`, which
    * the transaction has read. No commit can then leave an execution without a job. */
   | { readonly _tag: "Adopt"; readonly fence: string; readonly until: number }
@@ -141,6 +142,8 @@ export interface Message extends Address {
   readonly event: Event
   /** The namespace that has the execution, if the sender knows it. */
   readonly namespace?: string | undefined
+  /** The token of an inline run that has failed or is lost. The job does not wait for its lock to expire. */
+  readonly takesOver?: string | undefined
 }
 
 /** How a run ended without a result. */
@@ -169,6 +172,9 @@ export const never = 8.64e15
 const maxSkewMs = 1000
 
 export const isFinal = (state: State): state is FinalState => finalStates.some((each) => each === state)
+
+/** Whether a ticket stands in for the lock's job. */
+export const isInline = ({ job, token }: Lock): boolean => job === token
 
 export const create = (incarnation: string, now: number): Execution => ({
   format,
@@ -254,11 +260,9 @@ export const claim = (self: Execution, lock: Lock, now: number): Execution => {
   }
 }
 
-/** Takes the lock for a job that has not begun, and so has made no attempt yet. */
-export const reserve = (self: Execution, lock: Lock, now: number): Execution => ({
-  ...claim(self, lock, now),
-  attempts: 0
-})
+/** Lets any job take over the lock with this token, because its run is lost. */
+export const forfeit = (self: Execution, token: string | undefined, now: number): Execution =>
+  self.lock === undefined || self.lock.token !== token ? self : { ...self, lock: { ...self.lock, until: now } }
 
 /** Ends a run. It compares with the record that the run `began` with, so no event can slip past a suspension. */
 export const release = (self: Execution, began: Execution, pause: Pause, now: number): Execution => {

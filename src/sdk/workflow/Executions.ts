@@ -10,7 +10,6 @@ import { isOwnedBy } from "../kv/TransactionOwner.ts"
 import * as Execution from "./Execution.ts"
 import * as History from "./History.ts"
 import { checkSize, LimitError, type Loaded, maxWrites, parse, Records, retainedSeconds } from "./Records.ts"
-import { Reservations } from "./Reservations.ts"
 import { isValidName, maxNameBytes } from "./WorkflowKeys.ts"
 
 type Stored = Execution.Execution | undefined
@@ -27,13 +26,25 @@ export interface Options {
   readonly cancel?: Cancel | undefined
   /** In Unix milliseconds. */
   readonly now: () => number
+  /** Set in a function that runs workflows. */
+  readonly startInline?: StartInline | undefined
 }
+
+export interface Starting {
+  readonly address: Execution.Address
+  readonly event: Execution.Event
+  /** Applies the start, unless the execution has started already. */
+  readonly join: (old: Stored, tx: Transaction) => Execution.Execution
+}
+
+/** Starts an execution without a job, or returns undefined if it needs one. See `Inline`. */
+export type StartInline = (executions: Executions, starting: Starting) => Promise<Started | undefined>
 
 export interface Started {
   readonly execution: Stored
   /** Whether this call has started it. */
   readonly isNew: boolean
-  /** Set if its job may run in this instance. See `Reservation`. */
+  /** Set if it runs inline. Resolves with the execution as that run has left it, unless the run fails. */
   readonly concluded?: Promise<Stored> | undefined
 }
 
@@ -97,7 +108,6 @@ const attach = (execution: Execution.Execution, parent: Execution.Reference): Ex
 export class Executions extends Records {
   readonly now: () => number
   readonly namespace: string | undefined
-  readonly reservations: Reservations = new Reservations()
   readonly #options: Options
 
   constructor(options: Options) {
@@ -108,10 +118,11 @@ export class Executions extends Records {
   }
 
   /** Delivers an event at the time `at`, or earlier if that is too far off for the queue. */
-  async enqueue({ event, id, workflow }: Execution.Message, at = 0, once: Once = {}): Promise<string> {
+  async enqueue({ event, id, takesOver, workflow }: Execution.Message, at = 0, once: Once = {}): Promise<string> {
     const delayMs = Math.max(0, Math.min(maxDelayMs, at - this.now()))
     const options = { path: WorkflowJob.path, delayMs, ...once }
-    return await this.#options.enqueue(this.#options.name, { workflow, id, event, namespace: this.namespace }, options)
+    const message = { workflow, id, event, namespace: this.namespace, takesOver }
+    return await this.#options.enqueue(this.#options.name, message, options)
   }
 
   /** Returns the job's ID. It is safe to repeat. */
@@ -225,27 +236,18 @@ export class Executions extends Records {
       return parent === undefined ? started : attach(started, parent)
     }
 
+    const inline = await this.#options.startInline?.(this, { address, event, join })
+    if (inline !== undefined) return inline
+
     const known = await this.readResult(address)
     if (hasStarted(known)) {
       const execution = parent === undefined || known.end !== undefined ? known : await this.update(address, join)
       return { execution, isNew: false }
     }
 
-    const reservation = this.reservations.open()
-    try {
-      const job = await this.enqueue({ ...address, event: { ...event, reservation: reservation?.token } })
-      const execution = await this.update(address, (old, tx) => {
-        const started = join(old, tx)
-        if (reservation === undefined || hasStarted(old)) return started
-        return Execution.reserve(started, reservation.lockFor(job, this.now()), this.now())
-      })
-      const isReserved = reservation !== undefined && execution?.lock?.token === reservation.token
-      reservation?.stored.resolve(isReserved)
-      const isNew = execution?.incarnation === (known ?? event).incarnation
-      return { execution, isNew, concluded: isReserved ? reservation.concluded.promise : undefined }
-    } finally {
-      reservation?.stored.resolve(false)
-    }
+    await this.enqueue({ ...address, event })
+    const execution = await this.update(address, join)
+    return { execution, isNew: execution?.incarnation === (known ?? event).incarnation }
   }
 
   /** Starts an execution if `tx` commits, and returns whether it is new. The job comes first, as always. */

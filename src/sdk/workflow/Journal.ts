@@ -1,7 +1,8 @@
 /** Runs a body against an execution's entries, until it ends or has to wait. Every API for workflows is built on it.
  *
  * Invariants:
- * 1. An outcome is stored, with its position, before the body sees it.
+ * 1. An outcome is stored, with its position, before the body sees it. The exception is a lone step's success in an
+ *    inline run, which may share the commit of the workflow's result. No step and no caller sees it any earlier.
  * 2. Outcomes are handed over one at a time, in that order, so a replay takes the path of the first run.
  * 3. A running step is never interrupted for a replay. A wait parks, and the run ends only when no step is running.
  *
@@ -19,6 +20,8 @@ export interface Ended {
   readonly loaded: Loaded
   /** The count of the signals that `loaded` has. */
   readonly signals: number
+  /** Whether `loaded` has an outcome that only the result's commit records. */
+  readonly hasUnsaved: boolean
 }
 
 export type Verdict = Execution.Pause | Ended
@@ -76,6 +79,8 @@ const historyIsFull: Execution.Outcome = {
     }
   }]
 }
+/** Without a reason, each abort would capture a stack trace. */
+const closed = "the run has ended"
 const refusal: History.Name = { kind: "timeout", name: "history" }
 
 const isRunning = ({ begin, inner, time }: Request): boolean => begin !== undefined && time !== undefined && inner === 0
@@ -95,6 +100,8 @@ export class Journal {
   #undos = 0
   /** Resolves once the entries that steps wait for have been stored. */
   #saved: PromiseWithResolvers<void> | undefined
+  /** Whether the body has seen the outcome that is yet to be stored. */
+  #isAhead = false
   #hasProgressed = false
   #isWatching = false
 
@@ -186,7 +193,8 @@ export class Journal {
   }
 
   end(result: Execution.Outcome): void {
-    this.stop({ _tag: "Ended", result, loaded: this.ledger.loaded, signals: this.ledger.signals })
+    const { loaded, signals } = this.ledger
+    this.stop({ _tag: "Ended", result, loaded, signals, hasUnsaved: false })
   }
 
   /** Ends the run once its running steps have finished. The first verdict stands. A step that has led to it
@@ -213,13 +221,14 @@ export class Journal {
       }
     } finally {
       signal.removeEventListener("abort", this.wake)
-      this.#closed.abort()
+      this.#closed.abort(closed)
     }
   }
 
   /** Does the first thing that is possible: hands over an outcome, stores one, ends a wait, or begins steps. */
   async #advance(work: Work | undefined): Promise<Next> {
     const { ledger } = this
+    if (this.#isAhead) return this.#catchUp()
     // A short pause outside a step, as for a hash, would otherwise decide a race differently in each replay.
     if (work === "external" && this.now() < this.#handedAt + inMemoryMs) return this.#handedAt + inMemoryMs
     this.#noteUndo()
@@ -227,6 +236,9 @@ export class Journal {
     const next = this.#requests.findNext()
     const mayCatchUp = work !== undefined && this.#requests.isStalled && this.now() < this.#yieldAt
     if (next !== undefined && (!mayCatchUp || next[0].within !== undefined)) return this.#handOver(...next)
+    const lone = work === undefined ? this.#findLoneSuccess() : undefined
+    this.#isAhead = lone !== undefined
+    if (lone !== undefined) return this.#handOver(...lone)
     if (ledger.hasUnsavedOutcome || this.#saved !== undefined) return this.#save()
     if (mayCatchUp && (work === "external" || next !== undefined)) return this.#yieldAt
 
@@ -252,6 +264,35 @@ export class Journal {
     if (request.within === undefined) this.#requests.reach(entry)
     request.resolve(entry)
     return again
+  }
+
+  /** Finds the outcome that the body may see before it is stored, in case that is its last. Only an execution's first run
+   * does this, so code that crashes right after a step cannot repeat that step for good. */
+  #findLoneSuccess(): readonly [Request, History.Entry] | undefined {
+    const { current, loneUnsaved: entry, options: { began: { lock, runs } } } = this.ledger
+    const isFirstRun = runs === 1 && lock !== undefined && Execution.isInline(lock)
+    if (!isFirstRun || entry?.kind !== "activity" || History.hasFailed(entry)) return undefined
+
+    const { open } = this.#requests
+    const request = open.size === 1 ? open.get(History.idOf(entry)) : undefined
+    const isUndisturbed = this.#phase._tag === "running" && current.resumes === 0 && this.#saved === undefined
+    return isUndisturbed && request !== undefined ? [request, entry] : undefined
+  }
+
+  /** The body has reacted to an outcome that is not stored. Unless it has succeeded, that is stored before anything else. */
+  #catchUp(): Next | Promise<Next> {
+    const phase = this.#phase
+    const entry = this.ledger.loneUnsaved
+    this.#isAhead = false
+    const verdict = phase._tag === "over" && !(phase.verdict instanceof Error) ? phase.verdict : undefined
+    const hasSucceeded = verdict?._tag === "Ended" && !("reasons" in verdict.result)
+    if (!hasSucceeded || entry === undefined || this.#requests.open.size > 0) {
+      this.#noteUndo()
+      return this.#save()
+    }
+
+    const entries = new Map(verdict.loaded.entries).set(History.idOf(entry), entry)
+    return { ...verdict, loaded: { ...verdict.loaded, entries }, hasUnsaved: true }
   }
 
   async #save(): Promise<Next> {

@@ -78,6 +78,11 @@ export class Ledger {
     return this.#unsaved.values().some(History.isOutcome)
   }
 
+  /** The entry that is yet to be stored, if there is exactly one. */
+  get loneUnsaved(): History.Entry | undefined {
+    return this.#unsaved.size === 1 ? this.#unsaved.values().next().value : undefined
+  }
+
   /** Finds a stored entry. In format 1, a repeated name had the first one's, so `sharesFirst` selects that rule. */
   find(name: History.Name, sharesFirst = false): History.Entry | undefined {
     const { attempt, count = 1, kind } = name

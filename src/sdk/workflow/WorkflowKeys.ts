@@ -9,7 +9,9 @@
  * | `index/STATE/WORKFLOW/ORDER/ID` | Empty, with a `Summary` as its metadata |
  * | `count/STATE/WORKFLOW` | The number of executions. A final state counts expired ones too. |
  * | `fence/ID` | Empty. It stops a transaction whose start has lost its job. |
+ * | `ticket/TOKEN` | A `WorkflowTicket`, while an execution runs without a job |
  * | `handlers` | The workflows of recent versions | */
+import * as WorkflowTicket from "../../contract/protocol/WorkflowTicket.ts"
 import * as Execution from "./Execution.ts"
 
 export interface Summary extends Pick<Execution.Execution, "attempts" | "problem" | "since" | "startedAt"> {
@@ -57,10 +59,12 @@ export class WorkflowKeys {
   readonly executions: string
   readonly indexRoot: string
   readonly #root: string
+  readonly #tickets: string
 
   /** `name` is the function's. */
   constructor(name: string) {
     this.#root = `.workflows/${name}/`
+    this.#tickets = WorkflowTicket.prefixOf(name)
     this.handlers = `${this.#root}handlers`
     this.counts = `${this.#root}count/`
     this.executions = `${this.#root}execution/`
@@ -81,6 +85,10 @@ export class WorkflowKeys {
 
   fence(id: string): string {
     return `${this.#root}fence/${id}`
+  }
+
+  ticket(token: string): string {
+    return this.#tickets + token
   }
 
   indexes(state: Execution.State, workflow: string): string {

@@ -13,6 +13,7 @@ import type * as Executor from "../../contract/protocol/Executor.ts"
 import * as KvNames from "../../contract/protocol/KvNames.ts"
 import * as Bindings from "../../runtime/executor/guest/Bindings.ts"
 import { Call } from "../../runtime/executor/guest/Call.ts"
+import * as DetachedCall from "../../runtime/executor/guest/DetachedCall.ts"
 import * as Disposal from "../../runtime/executor/guest/Disposal.ts"
 import * as FunctionScope from "../../runtime/executor/guest/FunctionScope.ts"
 import * as Handler from "../../runtime/executor/guest/Handler.ts"
@@ -22,6 +23,7 @@ import * as LogCapture from "../../runtime/executor/guest/LogCapture.ts"
 import * as ScheduledHandler from "../../runtime/executor/guest/ScheduledHandler.ts"
 import * as StackTraces from "../../runtime/executor/StackTraces.ts"
 import * as Lifetime from "../../runtime/gateway/dispatch/Lifetime.ts"
+import type { InlineRuns, Runner } from "../../runtime/gateway/kv/InlineRuns.ts"
 import * as App from "../../sdk/effect/App.ts"
 import * as Files from "../../sdk/effect/Files.ts"
 import * as Watch from "../../sdk/kv/Watch.ts"
@@ -38,6 +40,7 @@ export interface Host extends Pick<Globals.Ambient, "checkSocket" | "fetch" | "s
   readonly server: string
   readonly timeline: Timeline
   readonly store: MemoryStore
+  readonly inlineRuns: InlineRuns
   readonly record: (line: LogLine) => void
   /** The test's services that Effect functions inherit. */
   readonly services: Context.Context<never>
@@ -58,6 +61,9 @@ export class Instance implements Globals.Ambient {
   readonly #host: Host
   readonly #scope: FunctionScope.Scope = { id: 0, locals: new Map(), resources: { addClient: () => {} } }
   readonly #calls = new Set<MemoryCall>()
+  /** Each ends a detached call, as a crash would. */
+  readonly #detached = new Set<() => void>()
+  readonly #runner: Runner
   readonly #disposers: Array<() => unknown> = []
   readonly #drain = new AbortController()
   #handler: Promise<Handler.Handler> | undefined
@@ -66,6 +72,7 @@ export class Instance implements Globals.Ambient {
     const bindings = KvNames.byBinding(version)
     setMaxListeners(0, this.#drain.signal)
     this.#host = host
+    this.#runner = host.inlineRuns.open(version, () => !this.#drain.signal.aborted)
     this.version = version
     this.timeline = host.timeline
     this.fetch = host.fetch
@@ -124,6 +131,7 @@ export class Instance implements Globals.Ambient {
     // Their responses get a moment to end in order.
     if (isWatching) await new Promise<void>((resolve) => this.timeline.world.after(1, resolve))
     for (const call of this.#calls) call.abort("crashed")
+    for (const abort of this.#detached) abort()
     const graceMs = this.version.options?.graceMs ?? Lifecycle.defaults.worker.graceMs
     try {
       await this.#within(
@@ -134,6 +142,7 @@ export class Instance implements Globals.Ambient {
     } finally {
       for (const timer of this.timers) timer.close()
       this.realm?.close()
+      this.#runner.close()
     }
   }
 
@@ -153,6 +162,18 @@ export class Instance implements Globals.Ambient {
       original(work)
     }
   }
+
+  readonly #beginDetached = (call: Call, run: () => void): void =>
+    this.#enter(`the call ${call.head.callId}`, () => {
+      const abort = AsyncResource.bind(() => call.stream.onCancel?.())
+      const release = this.timeline.hold("parts")
+      this.#detached.add(abort)
+      call.lifetime.addEventListener("abort", () => {
+        this.#detached.delete(abort)
+        release()
+      })
+      run()
+    })
 
   #enter<A>(subject: string, job: () => A): A {
     const begin = () => this.timeline.begin(() => this.log("warn", `${subject} ${stalled}`), job)
@@ -184,11 +205,15 @@ export class Instance implements Globals.Ambient {
     const env = { ...this.env }
     const namespaces = [...KvNames.byBinding(this.version)]
     const quota = new Watch.Quota(this.version.limits.memoryMb)
+    const user = { ...this.version, drained: this.#drain.signal, quota, runner: this.#runner }
     const { store } = this.#host
-    const open = (to: string): object =>
-      KvNames.isDatabase(to) ? store.openDatabase(to, true) : store.open(to, this.version, this.#drain.signal, quota)
+    const open = (to: string): object => KvNames.isDatabase(to) ? store.openDatabase(to, true) : store.open(to, user)
     Bindings.provide(env, Object.fromEntries(namespaces.map(([key, to]) => [key, open(to)])))
-    Disposal.open(name, { onStop: (dispose) => void this.#disposers.push(dispose), services: this.#makeServices() })
+    Disposal.open(name, {
+      onStop: (dispose) => void this.#disposers.push(dispose),
+      detach: DetachedCall.make({ name, timeoutMs: this.version.limits.timeoutMs }, this.#beginDetached),
+      services: this.#makeServices()
+    })
 
     // A test runner may take any time to compile a module. A bundle is compiled already, and its top level may sleep.
     const release = this.timeline.hold("transfers")

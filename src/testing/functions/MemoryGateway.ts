@@ -17,6 +17,7 @@ import { type Match, RouteTable } from "../../runtime/gateway/ingress/RouteTable
 import * as StaticRequest from "../../runtime/gateway/ingress/StaticRequest.ts"
 import type { Result } from "../../runtime/gateway/jobs/JobCall.ts"
 import * as JobRules from "../../runtime/gateway/jobs/JobRules.ts"
+import type { Enqueue } from "../../sdk/Handler.ts"
 import type { MemorySite, Visit } from "./bundle/MemorySite.ts"
 import * as Globals from "./Globals.ts"
 import type { Instance } from "./Instance.ts"
@@ -183,6 +184,16 @@ export class MemoryGateway {
     if (head !== undefined) return toResponse(call, head, incoming, wait)
     const idempotent = method !== "POST" && method !== "PATCH"
     return refuse(call.failure ?? "bad-reply", { idempotent, message: call.startError })
+  }
+
+  /** Enqueues a job as a node does, so no fault of the test applies. */
+  readonly enqueue: Enqueue = async (name, message, { delayMs, idempotencyKey = "", path: url = "" } = {}) => {
+    const id = JobKey.toId(name, idempotencyKey)
+    const body = Buffer.from(JSON.stringify(message))
+    const request = { url, headers: [["content-length", String(body.length)]] as const, body: body.toString("base64") }
+    const version = this.#instances.get(name)?.version
+    if (version !== undefined) this.queue.offer(version, id, request, delayMs)
+    return id
   }
 
   async close(): Promise<void> {

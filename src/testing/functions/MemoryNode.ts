@@ -13,6 +13,7 @@ import * as RealmGlobals from "./bundle/RealmGlobals.ts"
 import * as Globals from "./Globals.ts"
 import { type Host, Instance } from "./Instance.ts"
 import { MemoryGateway, server } from "./MemoryGateway.ts"
+import * as MemoryRescue from "./MemoryRescue.ts"
 import * as MemorySchedules from "./MemorySchedules.ts"
 import { MemoryStore } from "./MemoryStore.ts"
 import { Network } from "./Network.ts"
@@ -59,6 +60,7 @@ export class MemoryNode {
       timeline,
       services,
       store: this.store,
+      inlineRuns: MemoryRescue.make(timeline, this.store, this.gateway),
       record: (line) => this.#record(line)
     }
     for (const version of versions) this.#instances.set(version.name, new Instance(this.#host, version))

@@ -11,6 +11,7 @@ import * as Gate from "../../platform/kv/engine/Gate.ts"
 import type { Row, Totals } from "../../platform/kv/KvSchemas.ts"
 import * as Paths from "../../platform/kv/Paths.ts"
 import * as Bindings from "../../runtime/executor/guest/Bindings.ts"
+import type { Runner } from "../../runtime/gateway/kv/InlineRuns.ts"
 import type { Run } from "../../sdk/kv/Client.ts"
 import * as Commits from "../../sdk/kv/Commits.ts"
 import type * as Namespace from "../../sdk/kv/Namespace.ts"
@@ -27,6 +28,14 @@ import { MemoryWaiters } from "./MemoryWaiters.ts"
 import type { StoreFault } from "./Records.ts"
 import { Steps } from "./Steps.ts"
 import type { Timeline } from "./Timeline.ts"
+
+/** The instance that has a binding. */
+export interface User extends KvNames.Version {
+  /** Ends its watches. */
+  readonly drained?: AbortSignal
+  readonly quota?: Watch.Quota
+  readonly runner?: Runner
+}
 
 /** Rows leave it as they are found to have expired. */
 class MemoryTable {
@@ -131,8 +140,9 @@ export class MemoryStore {
     if (fault.times === undefined) this.#waiters.noteOutage()
   }
 
-  /** `user` is the function that has the binding, or undefined for the test itself. `drained` ends its watches. */
-  open(namespace: string, user?: KvNames.Version, drained?: AbortSignal, quota?: Watch.Quota): Namespace.Transactional {
+  /** `user` is undefined for the test itself. */
+  open(namespace: string, user?: User): Namespace.Transactional {
+    const { drained, quota, runner } = user ?? {}
     const run: Run = async (head, value) => {
       if (++this.#operations % operationsPerTurn === 0) await new Promise<void>(this.#timeline.soon)
       const operation = Commits.assemble(head, value, this.#timeline.now)
@@ -141,11 +151,13 @@ export class MemoryStore {
       // A real instance would have exited.
       if (this.isClosed) return new Promise(() => {})
       if (operation._tag === "Commit" && !KvNames.hasTransactions(user)) return Commits.unrequested
+      if (operation._tag !== "Commit" || runner === undefined) return this.#attempt(operation)
 
-      const fault = (changesData(operation) ? this.steps.take() : undefined) ?? this.#takeFault(operation)
-      if (fault === undefined) return this.#apply(operation)
-      if (fault.applied === true) this.#apply(operation)
-      return KvLink.failure(fault.code ?? "unavailable", "the test has made the store fail")
+      const admitted = runner.admit(operation)
+      if (admitted._tag === "Failure") return admitted
+      const result = this.#attempt(admitted)
+      runner.settle(admitted, result)
+      return result
     }
     const awaitChange: Watch.Source["awaitChange"] = ({ key, version }, done) => {
       const findFault = () => user && this.#takeFault({ _tag: "Get", namespace, key })
@@ -198,6 +210,14 @@ export class MemoryStore {
         if (plan !== undefined) await this.databases.migrate(namespace, plan)
       }
     }
+  }
+
+  /** Applies a function's operation, unless the test makes it fail. */
+  #attempt(operation: KvLink.Operation): Operations.Result {
+    const fault = (changesData(operation) ? this.steps.take() : undefined) ?? this.#takeFault(operation)
+    if (fault === undefined) return this.#apply(operation)
+    if (fault.applied === true) this.#apply(operation)
+    return KvLink.failure(fault.code ?? "unavailable", "the test has made the store fail")
   }
 
   #takeFault(head: KvLink.Operation): StoreFault | undefined {

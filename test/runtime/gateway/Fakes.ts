@@ -315,6 +315,7 @@ export class FakeControl {
     return {
       kvPort: (port) => port.close(),
       kvAwait: () => {},
+      lostRuns: ignore,
       kv: (_, reply) => reply.end({ _tag: "Missing" }),
       locate: (version, reply) => {
         const nodes = [...routes.get(version) ?? []].map(([id, bootId]) => ({ id, bootId }))

@@ -3,11 +3,10 @@
 import { describe, expect, it } from "@effect/vitest"
 import { Effect, Layer } from "effect"
 import { HttpRouter, HttpServerResponse } from "effect/http"
-import { DurableDeferred } from "effect/workflow"
 import * as Functions from "../../../src/sdk/Functions.ts"
 import type { Transaction, Transactional } from "../../../src/sdk/kv/Namespace.ts"
 import * as TestFunctions from "../../../src/testing/TestFunctions.ts"
-import { Approval, approve, declare, isSupported, Recorder, start } from "./World.ts"
+import { declare, isSupported, Recorder } from "./World.ts"
 
 const Order = declare("Order")
 
@@ -38,7 +37,7 @@ const layerCounting = (counts: Map<string, number>) =>
   }))
 
 describe.runIf(isSupported)("a workflow's cost", () => {
-  it.each([1, 21])("is one job, three reads, two commits, and one more for each of %i steps", async (steps) => {
+  it.each([1, 21])("is no job, one read, one commit, and one more for each of %i steps", async (steps) => {
     const counts = new Map<string, number>()
     const names = Array.from({ length: steps }, (_, index) => `step ${index}`)
     const order = Order.toLayer(({ id }) => Effect.as(Effect.forEach(names, new Recorder().act), id))
@@ -52,38 +51,6 @@ describe.runIf(isSupported)("a workflow's cost", () => {
     counts.clear()
     expect(await (await functions.fetch("app/second")).text()).toBe("second")
     await functions.advance("1 minute")
-    expect(Object.fromEntries(counts)).toEqual({ jobs: 1, reads: 3, commits: 2 + steps })
-  })
-})
-
-describe.runIf(isSupported)("a lock that the start has reserved", () => {
-  const shop = (recorder: Recorder) =>
-    Order.toLayer(() => Effect.andThen(recorder.act("charge"), DurableDeferred.await(Approval)))
-  const begin = Order.execute({ id: "a" }, { discard: true })
-
-  it("passes to the job in another instance", async () => {
-    const recorder = new Recorder()
-    await using world = await start(shop(recorder), {}, { transaction: 5 })
-    world.executions.reservations.timeoutMs = 30_000
-    const id = await Effect.runPromise(Order.executionId({ id: "a" }))
-    const { concluded } = await world.executions.start({ workflow: "Order", id }, JSON.stringify({ id: "a" }))
-    expect(concluded).toBeDefined()
-
-    await world.advance("1 second")
-    expect([recorder.events, await world.status(Order)]).toEqual([["charge"], "waiting"])
-    await world.call(approve(Order, "yes"))
-    await world.advance("1 second")
-    expect([recorder.events, await world.status(Order)]).toEqual([["charge"], "yes"])
-  })
-
-  it.each([[5, 5, 5], [5, 1, 20]])("serves one of two starts, if commits take %i, %i and %i ms", async (...delays) => {
-    const recorder = new Recorder()
-    recorder.during = () => Effect.sleep("1 second")
-    const pending: Array<number> = []
-    await using world = await start(shop(recorder), {}, { transaction: () => pending.shift() ?? 5 })
-    pending.push(...delays)
-    await world.call(Effect.all([begin, begin], { concurrency: 2 }))
-    await world.advance("1 minute")
-    expect([recorder.events, await world.status(Order)]).toEqual([["charge"], "waiting"])
+    expect(Object.fromEntries(counts)).toEqual({ reads: 1, commits: 1 + steps })
   })
 })

@@ -10,13 +10,17 @@ import { during, expectShipped, Order, order, scenarios, shop, sleep } from "./S
 import { Approval, approve, day, isSupported, Recorder, start } from "./World.ts"
 
 describe.runIf(isSupported)("a workflow", () => {
-  it.each([[false, false], [false, true], [true, false], [true, true]])(
-    "has the same result if any step fails (applied: %s, once: %s), and if every job is delivered twice",
-    async (applied, once) => {
+  // With a limit on its jobs, a function runs no execution inline.
+  const faults = [[false, false], [false, true], [true, false], [true, true]] as const
+  it.each(
+    [{}, { jobs: { concurrency: 64 } }].flatMap((settings) => faults.map((each) => [...each, settings] as const))
+  )(
+    "has the same result if any step fails (applied: %s, once: %s, settings: %j), and if every job is delivered twice",
+    async (applied, once, settings) => {
       let step = 0
       for (let isReached = true; isReached;) {
         const recorder = new Recorder()
-        await using world = await start(shop(recorder))
+        await using world = await start(shop(recorder), settings)
         const failure = world.failStep(++step, { applied, once })
         const recover = async (duration: number) => {
           await world.advance(duration)

@@ -2,6 +2,7 @@
 import { describe, expect, it } from "@effect/vitest"
 import { Effect, Layer, Schedule, Schema } from "effect"
 import { Activity, DurableDeferred, Workflow } from "effect/workflow"
+import * as Execution from "../../../src/sdk/workflow/Execution.ts"
 import { Executions } from "../../../src/sdk/workflow/Executions.ts"
 import * as Overview from "../../../src/sdk/workflow/Overview.ts"
 import * as Rewind from "../../../src/sdk/workflow/Rewind.ts"
@@ -269,8 +270,9 @@ describe.runIf(isSupported)("an execution's jobs", () => {
       enqueue: () => Promise.resolve("lost"),
       now: world.now
     })
-    lost.reservations.timeoutMs = 30_000
     await lost.start(address, JSON.stringify({ id: "a" }))
+    const lock = { job: "lost", token: "attempt", until: world.now() + 30_000 }
+    await lost.update(address, (old) => old && Execution.claim(old, lock, world.now()))
     await play(world, approve(Order, "yes"), 60_000)
     expect(await world.status(Order)).toBe("done")
   })

@@ -54,7 +54,10 @@ const interruptEach = async (fault: (world: World) => Effect.Effect<unknown>): P
     const recorder = new Recorder()
     await using world = await start(shop(recorder))
     during(recorder, name, () => fault(world))
-    await world.call(Effect.andThen(order, approve(Order, "yes")))
+    // The first activity runs beside the call that starts it, so a restart may fail that call too.
+    for (const request of [order, approve(Order, "yes")]) {
+      if (typeof await world.call(request) === "number") await world.call(request)
+    }
     await world.advance(2 * day)
     await expectShipped(world, recorder, 1)
   }

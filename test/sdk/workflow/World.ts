@@ -102,9 +102,6 @@ export const start = async (handlers: Handlers, settings: object = {}, latency: 
   }
   const kv = functions.kv("FLOWS")
   const executions = new Executions({ name: "app", kv, enqueue: functions.enqueue, now: functions.now })
-  // Only an instance that has had a job reserves locks for its starts. After a restart, it has had none.
-  await executions.enqueue({ workflow: "None", id: "none", event: { _tag: "Continue" } })
-  await functions.advance(0)
   return {
     ...functions,
     call,

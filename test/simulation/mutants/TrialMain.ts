@@ -39,7 +39,12 @@ const simulate = async ({ features, only, seed, simulation, size }: Run): Promis
     return [await Trial.run({ api: Trial.effect, seed, faults: false }) ?? []].flat()
   }
   if (simulation === "workflow") {
-    const run = (await import("../../sdk/workflow/Shop.ts")).scenarios[only]
+    const modules = await Promise.all([
+      import("../../sdk/workflow/Shop.ts"),
+      import("../../sdk/workflow/Inline.ts"),
+      import("../../platform/workflows/Rescues.ts")
+    ])
+    const run = modules.find(({ scenarios }) => only in scenarios)?.scenarios[only]
     if (run === undefined) throw new Error(`unknown scenario: ${only}`)
     return run().then(() => [], (error: unknown) => [`[continues] ${String(error)}`])
   }

@@ -2,9 +2,12 @@
  * `TestFunctions`, and replaces the process's timers until it is closed. */
 import { hash } from "node:crypto"
 import { setImmediate as nextTurn } from "node:timers/promises"
+import * as RouterLink from "../../../src/contract/protocol/RouterLink.ts"
 import type { Enqueue } from "../../../src/sdk/Handler.ts"
 import { KvError } from "../../../src/sdk/kv/KvError.ts"
 import type { Transactional } from "../../../src/sdk/kv/Namespace.ts"
+import { Executions } from "../../../src/sdk/workflow/Executions.ts"
+import * as Tickets from "../../../src/sdk/workflow/Tickets.ts"
 import { World } from "../../../src/testing/World.ts"
 import { timeoutMs } from "./Oracle.ts"
 
@@ -27,6 +30,8 @@ export class Host {
   #instance = new AbortController()
   #lastCommit: Promise<unknown> = Promise.resolve()
   #jobs = 0
+  /** The signals of the detached calls, by ID. */
+  readonly #detached = new Map<string, AbortSignal>()
   #fault = { left: Infinity, applied: false }
 
   constructor() {
@@ -41,10 +46,11 @@ export class Host {
     for (const name of ["clearTimeout", "clearImmediate"]) this.#replace(globalThis, name, clear)
     for (const name of ["debug", "log", "warn", "error"]) this.#replace(console, name, () => {})
     this.#replace(Date, "now", this.now)
+    this.#replace(process, RouterLink.instance, () => ({ detach: this.#detach }))
     this.#replace(crypto.subtle, "digest", async (_: string, data: Uint8Array) => hash("sha256", data, "buffer"))
   }
 
-  #replace(owner: object, name: string, value: unknown): void {
+  #replace(owner: object, name: PropertyKey, value: unknown): void {
     const original: unknown = Reflect.get(owner, name)
     Reflect.set(owner, name, value)
     this.#restores.push(() => Reflect.set(owner, name, original))
@@ -79,6 +85,16 @@ export class Host {
   readonly restart = async (): Promise<void> => {
     this.#instance.abort()
     this.#instance = new AbortController()
+    const executions = new Executions({ name: "app", kv: this.kv, enqueue: this.#enqueue, now: this.now })
+    await Tickets.rescue(executions, () => true)
+  }
+
+  readonly #detach = (work: (call: object) => Promise<void>): boolean => {
+    const callId = `call-${this.#detached.size}`
+    const { signal } = this.#instance
+    this.#detached.set(callId, signal)
+    void work({ callId, deadline: this.now() + timeoutMs, signal })
+    return true
   }
 
   #write(apply: () => void): void {
@@ -94,7 +110,13 @@ export class Host {
     })
   }
 
-  readonly enqueue: Enqueue = async (_, message, { delayMs = 0, idempotencyKey } = {}) => {
+  /** A run whose instance has stopped cannot give itself a job. */
+  readonly enqueue: Enqueue = (name, message, options) =>
+    this.#detached.get(Object(message).takesOver)?.aborted === true
+      ? new Promise(() => {})
+      : this.#enqueue(name, message, options)
+
+  readonly #enqueue: Enqueue = async (_, message, { delayMs = 0, idempotencyKey } = {}) => {
     const id = idempotencyKey ?? `job-${this.#jobs++}`
     this.#write(() => {
       if (!this.#keyed.has(id)) this.#deliver(JSON.stringify(message), id, delayMs)

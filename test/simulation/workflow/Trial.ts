@@ -1,5 +1,5 @@
 /** Runs a generated program on Shoal's engine, with each fault in turn, and compares it with its oracle. */
-import { Effect, Layer, Logger, ManagedRuntime, Schema } from "effect"
+import { Context, Effect, Layer, Logger, ManagedRuntime, Schema } from "effect"
 import { Activity, DurableClock, DurableDeferred, Workflow, type WorkflowEngine } from "effect/workflow"
 import { isDeepStrictEqual } from "node:util"
 import * as Triggers from "../../../src/sdk/effect/Triggers.ts"
@@ -120,6 +120,7 @@ const startOnHost: Api["start"] = async (program, effects) => {
       Layer.provide([
         Layer.succeed(Functions.Platform, platform),
         Layer.succeed(Triggers.Triggers, triggers),
+        Layer.succeed(Triggers.AppContext, Context.empty),
         Logger.layer([])
       ])
     )

@@ -294,6 +294,8 @@ export interface StartHead {
   readonly env: Readonly<Record<string, string>>
   readonly nice: number
   readonly memoryMb: number
+  /** The function's timeout. A call's head has only what remains of it. */
+  readonly timeoutMs?: number | undefined
   /** Whether the stream's body is an entry of the `CompileCache`. The response's body may then be a new entry. */
   readonly isCached?: boolean
   /** Its `groupChecks` option. */

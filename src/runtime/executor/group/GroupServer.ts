@@ -9,6 +9,7 @@ import * as GroupControl from "../channel/GroupControl.ts"
 import * as Requests from "../channel/Requests.ts"
 import * as Bindings from "../guest/Bindings.ts"
 import { Call } from "../guest/Call.ts"
+import * as DetachedCall from "../guest/DetachedCall.ts"
 import * as Disposal from "../guest/Disposal.ts"
 import * as FunctionScope from "../guest/FunctionScope.ts"
 import * as Handler from "../guest/Handler.ts"
@@ -130,7 +131,7 @@ export class GroupServer implements GroupedFunction.Group {
   async #load(member: GroupedFunction.GroupedFunction, stream: Mux.MuxStream): Promise<void> {
     const { fence, guard, measure } = this.#options
     try {
-      Disposal.open(member.start.name, { version: member.start.version })
+      Disposal.open(member.start.name, { version: member.start.version, detach: DetachedCall.make(member.start) })
       if (Bindings.areDeclared(member.start)) await Bindings.open(member.start)
       if (!member.isLoading) return
       FunctionScope.run(undefined, () => Priority.lower(member.start.nice))

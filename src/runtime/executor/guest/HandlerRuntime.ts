@@ -15,6 +15,7 @@ import * as Bindings from "./Bindings.ts"
 import * as Call from "./Call.ts"
 import * as CallDepth from "./CallDepth.ts"
 import * as CompiledCode from "./CompiledCode.ts"
+import * as DetachedCall from "./DetachedCall.ts"
 import * as Disposal from "./Disposal.ts"
 import * as Dormancy from "./Dormancy.ts"
 import * as FetchClasses from "./FetchClasses.ts"
@@ -115,7 +116,7 @@ export const start = async (options: Options): Promise<void> => {
       bundlePath = head.bundlePath
       StackTraces.follow(bundlePath)
       const cached = head.isCached === true ? await new RequestBody(stream).readAll() : undefined
-      Disposal.open(head.name, { version: head.version })
+      Disposal.open(head.name, { version: head.version, detach: DetachedCall.make(head) })
       if (Bindings.areDeclared(head)) await Bindings.open(head)
       const finish = cached && CompiledCode.use(Control.scratchOf(path), Buffer.from(cached.buffer))
       const module = await importModule(bundlePath, onSource)

@@ -30,6 +30,7 @@ export abstract class ExecutorInstance implements Executor.Instance {
   readonly initMs: number
   readonly isSerial: boolean
   readonly exited: Promise<Executor.ExitReason>
+  readonly unloaded: Promise<unknown>
   onLoad: (() => void) | undefined
   protected readonly worker: ExecutorWorker
   protected readonly spec: Executor.StartSpec
@@ -44,6 +45,7 @@ export abstract class ExecutorInstance implements Executor.Instance {
     this.initMs = initMs
     this.isSerial = isSerial
     this.exited = worker.retired
+    this.unloaded = worker.exited
     this.worker = worker
     this.spec = spec
     this.cpu = cpu

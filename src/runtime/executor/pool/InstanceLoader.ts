@@ -40,7 +40,16 @@ type Response = Pick<Loaded, "compiled"> & Requests.Loaded
 const requestLoad = ({ clock, compiled, cpu, nice, spec, timeoutMs, worker }: Options): Promise<Response> => {
   const { bundlePath, env, limits: { memoryMb }, name, version } = spec
   const isCached = compiled !== undefined
-  const start: Control.StartHead = { name, version, bundlePath, env, memoryMb, nice, isCached }
+  const start: Control.StartHead = {
+    name,
+    version,
+    bundlePath,
+    env,
+    memoryMb,
+    nice,
+    timeoutMs: spec.limits.timeoutMs,
+    isCached
+  }
 
   worker.host.lowerPriority(worker, nice)
   const stream = worker.mux.open(Requests.encode({ _tag: "Load", start }))

@@ -11,6 +11,7 @@ import * as Bindings from "../guest/Bindings.ts"
 import * as Call from "../guest/Call.ts"
 import * as CallDepth from "../guest/CallDepth.ts"
 import * as ChildProcesses from "../guest/ChildProcesses.ts"
+import * as DetachedCall from "../guest/DetachedCall.ts"
 import * as Disposal from "../guest/Disposal.ts"
 import * as FetchedResponse from "../guest/FetchedResponse.ts"
 import type { Handler } from "../guest/Handler.ts"
@@ -53,7 +54,7 @@ const finishedOf = (server: InstanceServer) => (signal: AbortSignal): Promise<vo
 
 const load = async (options: Options, server: InstanceServer, head: Control.StartHead): Promise<Handler> => {
   const about = { ...head, bundlePath: options.entry }
-  Disposal.open(head.name, { version: head.version })
+  Disposal.open(head.name, { version: head.version, detach: DetachedCall.make(head) })
   Object.defineProperty(process, RouterLink.variables, { value: head.env, configurable: true })
   if (Bindings.areDeclared(head)) await Bindings.open(head)
   const running = options.run(head)

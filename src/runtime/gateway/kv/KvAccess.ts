@@ -1,15 +1,15 @@
 /** Opens the `KvServer` when the first instance with a binding starts, and keeps it until the gateway closes. */
 import * as Executor from "../../../contract/protocol/Executor.ts"
 import * as KvLink from "../../../contract/protocol/KvLink.ts"
-import type * as KvNames from "../../../contract/protocol/KvNames.ts"
 import type { Pass } from "../secrets/SecretInjector.ts"
-import type { KvServer, Options } from "./KvServer.ts"
+import type { KvServer, Options, Version } from "./KvServer.ts"
 
 export class KvAccess {
   readonly #options: Options
   #server: Promise<KvServer | Error> | undefined
   #opened: KvServer | undefined
   #isClosed = false
+  #isFinishing = false
 
   constructor(options: Options) {
     this.#options = options
@@ -19,7 +19,7 @@ export class KvAccess {
   async #open(): Promise<KvServer> {
     if (this.#isClosed) throw new Executor.StartError({ reason: "closed", message: "the node is shutting down" })
     const server = await (this.#server ??= import("./KvServer.ts")
-      .then(({ KvServer }) => new KvServer(this.#options).open())
+      .then(({ KvServer }) => new KvServer({ ...this.#options, mayRunInline: this.#mayRunInline }).open())
       .catch((error: Error) => error))
     if (!(server instanceof Error)) return this.#opened = server
 
@@ -29,7 +29,7 @@ export class KvAccess {
   }
 
   /** Rejects with `StartError`. */
-  async issue(version: KvNames.Version): Promise<Pass> {
+  async issue(version: Version): Promise<Pass> {
     return (await this.#open()).issue(version)
   }
 
@@ -50,6 +50,15 @@ export class KvAccess {
   hasWorkflowsOf(token: string, name: string): boolean {
     return this.#opened?.hasWorkflowsOf(token, name) === true
   }
+
+  /** Lets no more workflows run without a job, and resolves once those that do have ended. */
+  async finishInlineRuns(): Promise<void> {
+    this.#isFinishing = true
+    await this.#opened?.inlineRuns.whenIdle()
+  }
+
+  readonly #mayRunInline: Options["mayRunInline"] = (version) =>
+    !this.#isFinishing && this.#options.mayRunInline(version)
 
   async close(): Promise<void> {
     this.#isClosed = true

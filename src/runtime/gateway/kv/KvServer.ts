@@ -9,6 +9,7 @@ import { fileURLToPath } from "node:url"
 import type { ControlLink } from "../../../contract/LinkApi.ts"
 import type * as KvLink from "../../../contract/protocol/KvLink.ts"
 import * as KvNames from "../../../contract/protocol/KvNames.ts"
+import type * as WorkflowTicket from "../../../contract/protocol/WorkflowTicket.ts"
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import { NodeHttp } from "../../../os/net/NodeHttp.ts"
@@ -20,6 +21,7 @@ import { listen } from "../http/Listeners.ts"
 import type { Log } from "../Log.ts"
 import type { Pass } from "../secrets/SecretInjector.ts"
 import * as CopyPort from "./CopyPort.ts"
+import { InlineRuns, type Settings } from "./InlineRuns.ts"
 import * as KvHttp from "./KvHttp.ts"
 import { KvRouter } from "./KvRouter.ts"
 import {
@@ -36,10 +38,17 @@ import { KvSocket } from "./KvSocket.ts"
 import { httpUnits, KvWatches, maxNodeWatches } from "./KvWatches.ts"
 import { Quota } from "./Quota.ts"
 
+export interface Version extends Settings {
+  readonly version: string
+}
+
 export interface Options extends Pick<SessionOptions, "query"> {
   readonly link: ControlLink
   readonly clock: Clock.Clock
   readonly log: Log
+  readonly stamp: WorkflowTicket.Stamp
+  /** Whether a version gets all of its function's new jobs, and every node could rescue its inline runs. */
+  readonly mayRunInline: (version: Version) => boolean
   readonly listen?: typeof listen | undefined
 }
 
@@ -62,6 +71,7 @@ const isHandshake = ({ headers, method }: Http.IncomingMessage): boolean =>
   method === "GET" && headers.upgrade === Wire.protocol
 
 export class KvServer {
+  readonly inlineRuns: InlineRuns
   readonly #options: Options
   readonly #server: Http.Server
   readonly #router: KvRouter
@@ -76,6 +86,7 @@ export class KvServer {
 
   constructor(options: Options) {
     this.#options = options
+    this.inlineRuns = new InlineRuns({ ...options, onLost: (lost) => options.link.notify("lostRuns", lost) })
     this.#router = new KvRouter({ ...options, readCopy: CopyPort.make(options.link), defer: queueMicrotask })
     const timeouts = { headersTimeout: transferMs, requestTimeout: 0, keepAliveTimeout: 120_000 }
     this.#server = NodeHttp.createServer<typeof Http.IncomingMessage>({
@@ -94,9 +105,10 @@ export class KvServer {
     return this
   }
 
-  issue(version: KvNames.Version): Pass {
+  issue(version: Version): Pass {
     const hasTransactions = KvNames.hasTransactions(version)
-    return this.#issue(version.name, { namespaces: KvNames.byBinding(version), hasTransactions, isOwner: false })
+    const access = { namespaces: KvNames.byBinding(version), hasTransactions, isOwner: false }
+    return this.#issue(version.name, access, version)
   }
 
   issueOwner(namespace: string): Pass {
@@ -109,11 +121,12 @@ export class KvServer {
     )
   }
 
-  #issue(name: string, access: Access & { readonly namespaces: ReadonlyMap<string, string> }): Pass {
+  #issue(name: string, access: Access & { readonly namespaces: ReadonlyMap<string, string> }, version?: Version): Pass {
     const token = randomBytes(24).toString("hex")
     const share = this.#shares.get(name) ?? new Share(name)
-    const { clock, link, query } = this.#options
+    const { clock, link, mayRunInline, query } = this.#options
     const watches = new KvWatches({ link, share, node: this.#usage })
+    const runner = version && this.inlineRuns.open(version, () => !watches.isDraining && mayRunInline(version))
     const session = new KvSession({
       ...access,
       clock,
@@ -121,6 +134,7 @@ export class KvServer {
       router: this.#router,
       share,
       watches,
+      runner,
       largeBytes: this.#largeBytes
     })
     share.sessions++
@@ -138,7 +152,7 @@ export class KvServer {
       [KvNames.clientVariable]: this.#clientPath,
       ...KvNames.toVariables(access.namespaces)
     }
-    return { token, env, revoke, watches }
+    return { token, env, revoke, watches, onUnloaded: () => runner?.close() }
   }
 
   hasWorkflowsOf(token: string, name: string): boolean {

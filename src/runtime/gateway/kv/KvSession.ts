@@ -9,6 +9,7 @@ import type * as Clock from "../../../os/Clock.ts"
 import * as Commits from "../../../sdk/kv/Commits.ts"
 import { KvError } from "../../../sdk/kv/KvError.ts"
 import * as Operations from "../../../sdk/kv/Operations.ts"
+import type { Runner } from "./InlineRuns.ts"
 import type { KvRouter } from "./KvRouter.ts"
 import type { KvWatches } from "./KvWatches.ts"
 import { Quota, type Release } from "./Quota.ts"
@@ -70,6 +71,8 @@ export interface Options extends Access {
   /** The node's budget. */
   readonly largeBytes: Quota
   readonly watches: KvWatches
+  /** Undefined for the process of a database. */
+  readonly runner?: Runner | undefined
 }
 
 export class KvSession {
@@ -141,10 +144,16 @@ export class KvSession {
 
   /** See `KvRouter.run`. */
   run(head: Operations.Head, value: Uint8Array, done: (result: Operations.Result) => void): (() => void) | undefined {
-    const operation = Commits.assemble(head, value, Date.now)
-    if (operation._tag !== "Failure") return this.#options.router.run(operation, done)
-    done(operation)
-    return undefined
+    const { router, runner } = this.#options
+    const assembled = Commits.assemble(head, value, Date.now)
+    const operation = assembled._tag === "Commit" ? runner?.admit(assembled) ?? assembled : assembled
+    if (operation._tag === "Failure") return void done(operation)
+    if (operation._tag !== "Commit") return router.run(operation, done)
+
+    return router.run(operation, (result) => {
+      runner?.settle(operation, result)
+      done(result)
+    })
   }
 
   query({ namespace }: SqlLink.Query, body: Uint8Array, done: (result: Result) => void): void {

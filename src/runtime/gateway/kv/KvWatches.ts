@@ -47,6 +47,10 @@ export class KvWatches implements Executor.Watches {
     return this.#waiting.size > 0
   }
 
+  get isDraining(): boolean {
+    return this.#isDraining
+  }
+
   setDraining(isDraining: boolean): void {
     this.#isDraining = isDraining
     if (isDraining) { for (const end of this.#waiting) end() }

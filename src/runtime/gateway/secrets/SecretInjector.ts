@@ -35,6 +35,8 @@ export interface Pass {
   readonly token: string
   readonly env: Readonly<Record<string, string>>
   readonly watches: Executor.Watches
+  /** Call it once the instance's code has stopped. */
+  readonly onUnloaded: () => void
   /** Call it once. */
   readonly revoke: () => void
 }
@@ -95,7 +97,10 @@ export class SecretInjector {
       }
       try {
         const instance = await start(toVariables(manifest, secrets, pass), masked)
-        if ("call" in instance) instance.watches = pass?.watches
+        if ("call" in instance) {
+          instance.watches = pass?.watches
+          void (instance.unloaded ?? instance.exited).then(pass?.onUnloaded)
+        }
         void instance.exited.then(release)
         if (!isCurrent()) {
           void instance.stop("a secret changed")

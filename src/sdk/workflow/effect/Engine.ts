@@ -29,6 +29,7 @@ import { isOwnedBy } from "../../kv/TransactionOwner.ts"
 import * as Delivery from "../Delivery.ts"
 import type * as Execution from "../Execution.ts"
 import { checkAddress, Executions } from "../Executions.ts"
+import * as Inline from "../Inline.ts"
 import { inMemoryMs, watchAfterMs } from "../Journal.ts"
 import { Abandoned } from "../Ledger.ts"
 import * as Messages from "../Messages.ts"
@@ -119,7 +120,7 @@ const awaitState = /* @__PURE__ */ Effect.fnUntraced(function*(
   }
 }, Effect.scoped)
 
-/** A watch costs more than a short workflow's step, so it begins only if the job does not end soon, and here. */
+/** A watch costs more than a short workflow's step, so it begins only if an inline run does not end soon. */
 const awaitBriefly = <A>(concluded: Promise<A>): Effect.Effect<A | undefined> =>
   Effect.timeoutOrElse(Effect.promise(() => concluded), { duration: watchAfterMs, orElse: () => Effect.undefined })
 
@@ -207,25 +208,41 @@ const makeEngine = (
   }
 }
 
+/** `context` has the services of the call. */
+const makeReplay = (handlers: Handlers, context: Context.Context<never>): Delivery.Job["replay"] => (ledger) => {
+  const { workflow } = ledger.options.address
+  const handler = handlers.get(workflow)
+  if (handler !== undefined) return Replay.run(handler, ledger, Context.merge(context, handler.services))
+  throw new Abandoned(
+    `the live version has no handler for ${workflow}: deploy one with its toLayer(), or cancel with --force`
+  )
+}
+
 const layerDelivery = (executions: Executions, handlers: Handlers): Layer.Layer<never, never, Triggers.Triggers> =>
   Triggers.layer(
     Triggers.jobKey(WorkflowJob.name),
     Effect.fnUntraced(function*(request) {
       const message = Messages.decode(yield* Effect.orDie(request.text))
       const { callId: id, deadline } = yield* Call
-      const context = yield* Effect.context()
-      const replay: Delivery.Job["replay"] = (ledger) => {
-        const { workflow } = ledger.options.address
-        const handler = handlers.get(workflow)
-        if (handler !== undefined) return Replay.run(handler, ledger, Context.merge(context, handler.services))
-        throw new Abandoned(
-          `the live version has no handler for ${workflow}: deploy one with its toLayer(), or cancel with --force`
-        )
-      }
+      const replay = makeReplay(handlers, yield* Effect.context())
       yield* Effect.promise((signal) => Delivery.handle({ executions, message, id, deadline, signal, replay }))
       return HttpServerResponse.empty({ headers: { [WorkflowJob.handledHeader]: "1" } })
     })
   )
+
+/** An inline run gets the services that a job would, and none of its caller's, which may belong to one request. */
+const makeStartInline = /* @__PURE__ */ Effect.fnUntraced(function*(handlers: Handlers) {
+  const findAppContext = yield* Triggers.AppContext
+  const own = Defaults.omit(Context.omit(Scope.Scope, Tracer.ParentSpan)(yield* Effect.context()))
+  let shared: Context.Context<never> | undefined
+  return Inline.make((workflow) => {
+    const app = findAppContext()
+    if (app === undefined || !handlers.has(workflow)) return undefined
+    shared ??= Context.merge(app, own)
+    const context = shared
+    return (call) => makeReplay(handlers, Context.add(context, Call, call))
+  })
+})
 
 const makeRegister = (
   executions: Executions,
@@ -285,6 +302,7 @@ export const layer = (binding: string): Layer.Layer<WorkflowEngine.WorkflowEngin
     const clock = yield* Clock.Clock
     const now = (): number => Math.floor(clock.currentTimeMillisUnsafe())
     const triggers = yield* Effect.serviceOption(Triggers.Triggers)
+    const handlers: Handlers = new Map()
     const executions = new Executions({
       name: platform.name ?? "",
       kv,
@@ -292,14 +310,14 @@ export const layer = (binding: string): Layer.Layer<WorkflowEngine.WorkflowEngin
       namespace: Option.isSome(triggers) ? KvNames.findNamespace(process.env, binding) : undefined,
       enqueue: platform.enqueue,
       cancel: platform.cancel,
-      now
+      now,
+      startInline: yield* makeStartInline(handlers)
     })
     if (Option.isNone(triggers)) {
       const advice = "needs Functions.run. A host app or a test can start and signal the workflows of a function"
       return makeEngine(executions, ({ _tag }) => Effect.die(new Error(`${_tag}.toLayer() ${advice}`)))
     }
 
-    const handlers: Handlers = new Map()
     yield* checkBinding(executions)
     yield* Layer.build(
       Layer.provide(layerDelivery(executions, handlers), Layer.succeed(Triggers.Triggers, triggers.value))

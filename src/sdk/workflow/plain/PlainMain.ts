@@ -9,6 +9,7 @@ import type { Transactional } from "../../kv/Namespace.ts"
 import * as Adapter from "../../router/Adapter.ts"
 import * as Delivery from "../Delivery.ts"
 import { Executions } from "../Executions.ts"
+import * as Inline from "../Inline.ts"
 import { Abandoned } from "../Ledger.ts"
 import * as Messages from "../Messages.ts"
 import * as Binding from "./Binding.ts"
@@ -40,8 +41,13 @@ interface Own {
   readonly executions: Executions
 }
 
+/** The code of a function that has had a call. */
+interface Code {
+  readonly modules: ReadonlyArray<unknown>
+  readonly envOf: () => object
+}
+
 interface Call {
-  readonly request: Request
   readonly env: object
   readonly context: Context
 }
@@ -69,17 +75,8 @@ const invoke = (owner: unknown, method: string, { context, env }: Call, ...value
   return Adapter.methodOf(self, method)?.(...values)
 }
 
-const runWorkflow = async (
-  workflows: ReadonlyMap<string, Own>,
-  modules: ReadonlyArray<unknown>,
-  call: Call
-): Promise<Response> => {
-  const message = Messages.decode(await call.request.text())
-  const { callId: id, deadline, signal } = call.context
-  const own = workflows.get(message?.workflow ?? "")
-  // A job for a workflow that the version lacks still records that problem.
-  const [first] = workflows.values()
-  const replay: Delivery.Job["replay"] = (ledger) => {
+const makeReplay =
+  (own: Own | undefined, modules: ReadonlyArray<unknown>, call: Call): Delivery.Job["replay"] => (ledger) => {
     if (own === undefined) {
       throw new Abandoned(
         `the live version has no workflow ${ledger.options.address.workflow}: deploy one, or cancel with --force`
@@ -90,6 +87,18 @@ const runWorkflow = async (
       ledger
     )
   }
+
+const runWorkflow = async (
+  workflows: ReadonlyMap<string, Own>,
+  modules: ReadonlyArray<unknown>,
+  call: Call & { readonly request: Request }
+): Promise<Response> => {
+  const message = Messages.decode(await call.request.text())
+  const { callId: id, deadline, signal } = call.context
+  const own = workflows.get(message?.workflow ?? "")
+  // A job for a workflow that the version lacks still records that problem.
+  const [first] = workflows.values()
+  const replay = makeReplay(own, modules, call)
 
   const executions = (own ?? first)?.executions
   if (executions !== undefined) await Delivery.handle({ executions, message, id, deadline, signal, replay })
@@ -107,14 +116,21 @@ const consumeBatch = async (consumer: unknown, call: Call, batch: MessageBatch):
   await Promise.all(pending)
 }
 
-/** Call it before the function's modules load, because a Worker's globals replace `fetch`. */
-export const prepare = ({ queues = {}, workflows = {} }: Declared.Declared): Prepared => {
-  const { cancel, enqueue } = Enqueue.connect({ ...Enqueue.own, fetch: globalThis.fetch })
+/** Returns the workflows' bindings, and those workflows that the function runs itself. */
+const openWorkflows = (
+  workflows: NonNullable<Declared.Declared["workflows"]>,
+  { cancel, enqueue }: ReturnType<typeof Enqueue.connect>,
+  findCode: () => Code | undefined
+): { readonly bindings: Record<string, object>; readonly own: ReadonlyMap<string, Own> } => {
   const { name: self, version }: RouterLink.Instance = Reflect.get(process, RouterLink.instance)()
   const stores: Readonly<Record<string, Transactional>> = Reflect.get(process, RouterLink.bindings)?.("pristine") ?? {}
   const opened = new Map<string, Executions>()
   const own = new Map<string, Own>()
   const bindings: Record<string, object> = {}
+  const startInline = Inline.make((workflow) => {
+    const code = findCode()
+    return code && ((context) => makeReplay(own.get(workflow), code.modules, { context, env: code.envOf() }))
+  })
 
   for (const [binding, workflow] of Object.entries(workflows)) {
     const { class: exported, name = exported, store = Declared.bindingOf(workflow) } = workflow
@@ -133,7 +149,8 @@ export const prepare = ({ queues = {}, workflows = {} }: Declared.Declared): Pre
       kv,
       enqueue,
       cancel,
-      now: () => Date.now()
+      now: () => Date.now(),
+      startInline: owner === self ? startInline : undefined
     }
     const executions = opened.getOrInsertComputed(`${owner} ${store}`, () => new Executions(options))
     if (owner === self) own.set(name, { exported, executions })
@@ -144,6 +161,16 @@ export const prepare = ({ queues = {}, workflows = {} }: Declared.Declared): Pre
       isTrusted ? () => Promise.resolve() : makeCheck(executions, owner, name)
     )
   }
+  return { bindings, own }
+}
+
+/** Call it before the function's modules load, because a Worker's globals replace `fetch`. */
+export const prepare = ({ queues = {}, workflows = {} }: Declared.Declared): Prepared => {
+  const queue = Enqueue.connect({ ...Enqueue.own, fetch: globalThis.fetch })
+  const { enqueue } = queue
+  const { name: self, version }: RouterLink.Instance = Reflect.get(process, RouterLink.instance)()
+  let code: Code | undefined
+  const { bindings, own } = openWorkflows(workflows, queue, () => code)
   const { consumers = {}, producers = {} } = queues
   for (const [binding, producer] of Object.entries(producers)) {
     bindings[binding] = Queues.makeProducer(enqueue, producer.function ?? self, producer)
@@ -168,6 +195,7 @@ export const prepare = ({ queues = {}, workflows = {} }: Declared.Declared): Pre
     const envs = new WeakMap<object, object>()
     const fetch: Router["fetch"] = async (request, given, context) => {
       const env = envs.getOrInsertComputed(given, () => ({ ...given, ...bindings }))
+      code ??= { modules, envOf: envOf ?? (() => env) }
       const attempt = request.headers.get(JobHeaders.attempt)
       const path = attempt === null ? "" : new URL(request.url).pathname.replace(/^\/function\/[^/]+/, "")
       if (path !== Queues.path && (path !== WorkflowJob.path || own.size === 0)) {

@@ -1,5 +1,6 @@
 /** The real listener and link, in front of a store in memory whose responses a test can hold back. */
 import type { ControlApi, GatewayApi } from "../../../../src/contract/LinkApi.ts"
+import * as Manifest from "../../../../src/contract/Manifest.ts"
 import * as KvLink from "../../../../src/contract/protocol/KvLink.ts"
 import type * as KvNames from "../../../../src/contract/protocol/KvNames.ts"
 import type * as SqlLink from "../../../../src/contract/protocol/SqlLink.ts"
@@ -55,7 +56,14 @@ export const make = async (
   const [link, control] = Channel.pair<ControlApi, GatewayApi>(setImmediate)
   const clock = await SimulatedClock.make()
   const logs: Array<unknown> = []
-  const access = new KvAccess({ link, clock, log: (entry) => void logs.push(entry), query })
+  const access = new KvAccess({
+    link,
+    clock,
+    log: (entry) => void logs.push(entry),
+    query,
+    stamp: { id: "n1", bootId: 1 },
+    mayRunInline: () => true
+  })
   const apply = makeStore()
   const seen: Array<KvLink.Operation> = []
   const abandoned: Array<KvLink.Operation> = []
@@ -83,7 +91,12 @@ export const make = async (
     }
   })
   const instance = async (name: string, bindings: KvNames.Bindings = { KV: true }, transactions = true) => {
-    const pass = await access.issue({ name, options: { kv: bindings, ...!transactions && { transactions } } })
+    const pass = await access.issue({
+      name,
+      version: "v1",
+      limits: Manifest.defaults,
+      options: { kv: bindings, ...!transactions && { transactions } }
+    })
     const url = new URL(pass.env["SHOAL_KV_URL"] ?? "")
     const http = (method: string, path: string, body: RequestInit["body"] = null, headers: object = {}) =>
       fetch(url.origin + path, {

@@ -174,7 +174,8 @@ export class GroupedInstance implements Executor.Instance, GroupPolicy.Usage {
     if (this.isClosed) return Promise.resolve({ _tag: "HostLost" })
 
     const { env, limits: { memoryMb }, name, options, version } = this.spec
-    const start = { name, version, bundlePath, env, memoryMb, nice, checks: options?.groupChecks }
+    const settings = { memoryMb, timeoutMs: this.spec.limits.timeoutMs, checks: options?.groupChecks }
+    const start = { name, version, bundlePath, env, nice, ...settings }
     const stream = this.#link.worker.mux.open(Requests.encode({ _tag: "Load", member: this.member, start }))
     if (stream === undefined) return Promise.reject(oversized())
     this.#loading = stream

@@ -1,0 +1,4 @@
+import { it } from "@effect/vitest"
+import { scenarios } from "./Rescues.ts"
+
+it.each(Object.entries(scenarios))("%s", (_, run) => run())
