@@ -9,6 +9,7 @@ import { machine } from "../Row.ts"
 import * as Changes from "./Changes.ts"
 import * as Commits from "./Commits.ts"
 import * as Cost from "./Cost.ts"
+import * as Crashes from "./Crashes.ts"
 import * as Faults from "./Faults.ts"
 import * as Jobs from "./Jobs.ts"
 import * as Overload from "./Overload.ts"
@@ -66,6 +67,7 @@ const parts = new Map([
   ["commits", () => Commits.run(parse(Commits.defaults))],
   ["sql", () => Sql.run(parse(Sql.defaults))],
   ["steps", () => Steps.run(parse(Steps.defaults))],
+  ["crashes", () => Crashes.run(parse(Crashes.defaults))],
   ["jobs", () => Jobs.run(parse(Jobs.defaults))],
   ["tickets", () => Tickets.run(parse(Tickets.defaults))],
   ["faults", () => Faults.run(parse(Faults.defaults))],

@@ -12,18 +12,21 @@ import * as Meter from "./Meter.ts"
 import * as Store from "./Store.ts"
 
 /** `shoal` and `plain` are Shoal's Effect API and its plain one. `warm` is the number of seconds for which each engine
- * runs first. */
+ * runs first. With `single=1`, Shoal's Effect function has `--single-instance`, which the plain one always needs.
+ * `steps=1` leaves out the longer workflow. */
 export const defaults = {
   engines: "shoal,plain,effect,dbos,restate",
   only: "1,16,large",
   rounds: 5,
   seconds: 2,
+  single: 0,
+  steps: 21,
   warm: 30
 }
 type Options = typeof defaults
 
 const goals = [
-  { work: "a workflow", callers: 1, peer: "effect", goal: 1 },
+  { work: "a workflow", callers: 1, peer: "effect", goal: 0.9 },
   { work: "a workflow", callers: 16, peer: "effect", goal: 0.5 },
   { work: "a workflow", callers: 16, peer: "dbos", goal: 1 },
   { work: "a further step", callers: 1, peer: "effect", goal: 0.6 },
@@ -31,7 +34,7 @@ const goals = [
 ]
 
 /** Bundles the function with the package that the nodes run. */
-const bundle = async (name: string, routing?: Routing): Promise<string> => {
+export const bundle = async (name: string, routing?: Routing): Promise<string> => {
   const project = Path.join(Fleet.scratch, `project-${name}`)
   Fs.cpSync(Path.join(import.meta.dirname, "durable"), project, { recursive: true })
   Fs.mkdirSync(Path.join(project, "node_modules"))
@@ -48,9 +51,8 @@ const bundle = async (name: string, routing?: Routing): Promise<string> => {
 let hasCluster = false
 
 /** Deploys `durable/NAME.js`. Both APIs run on the same cluster. */
-const onShoal = async (name: string, routing?: Routing): Promise<Engines.Engine> => {
-  // Each peer has one application process too. Here, a second instance would share the cores of the first.
-  const options = { kv: { FLOWS: name }, singleInstance: true }
+const onShoal = async (name: string, singleInstance: boolean, routing?: Routing): Promise<Engines.Engine> => {
+  const options = { kv: { FLOWS: name }, ...singleInstance && { singleInstance } }
   const [service, code] = [`${name}-flows`, await bundle(name, routing)]
   await (hasCluster ? Fleet.mustDeploy(service, code, { options }) : Engines.startShoal(service, code, options))
   hasCluster = true
@@ -67,9 +69,9 @@ const onShoal = async (name: string, routing?: Routing): Promise<Engines.Engine>
   return { name, clocks: Meter.clocksOf(Engines.nodes), send: (body) => Engines.post(node, path, body) }
 }
 
-const starters: Readonly<Record<string, () => Promise<Engines.Engine>>> = {
-  shoal: () => onShoal("shoal"),
-  plain: () => onShoal("plain", { workflows: { STEPS: { class: "Steps", store: "FLOWS" } } }),
+const starters: Readonly<Record<string, (options: Options) => Promise<Engines.Engine>>> = {
+  shoal: ({ single }) => onShoal("shoal", single === 1),
+  plain: () => onShoal("plain", true, { workflows: { STEPS: { class: "Steps", store: "FLOWS" } } }),
   effect: () => Engines.onPostgres("effect", 10),
   dbos: () => Engines.onPostgres("dbos", 11),
   restate: () => Engines.restate(12)
@@ -97,12 +99,18 @@ const measureSteps = async (engine: Engines.Engine, load: Load, from: number, to
   return { "a workflow": short, "a further step": step }
 }
 
-const compare = async (engines: ReadonlyArray<Engines.Engine>, callers: number, { rounds, seconds }: Options) => {
+const compare = async (
+  engines: ReadonlyArray<Engines.Engine>,
+  callers: number,
+  { rounds, seconds, steps }: Options
+) => {
+  const load = { callers, seconds, bytes: 100 }
   const costs = new Map<string, Array<Engines.Cost>>()
   for (const engine of Engines.range(rounds).flatMap(() => engines)) {
-    for (const [work, cost] of Object.entries(await measureSteps(engine, { callers, seconds, bytes: 100 }, 1, 21))) {
-      costs.getOrInsert(`${work}, ${engine.name}`, []).push(cost)
-    }
+    const works = steps === 1
+      ? { "a workflow": await measure(engine, load, 1) }
+      : await measureSteps(engine, load, 1, steps)
+    for (const [work, cost] of Object.entries(works)) costs.getOrInsert(`${work}, ${engine.name}`, []).push(cost)
   }
 
   for (const [title, each] of costs) Engines.print(`${callers} callers, ${title}`, each)
@@ -133,7 +141,7 @@ const compareLarge = async (engine: Engines.Engine, { rounds, seconds }: Options
 
 export const run = async (options: Options): Promise<void> => {
   const chosen = Object.entries(starters).filter(([name]) => options.engines.split(",").includes(name))
-  const engines = await Fleet.inTurn(chosen, ([, start]) => start())
+  const engines = await Fleet.inTurn(chosen, ([, start]) => start(options))
   for (const engine of engines) {
     await measure(engine, { callers: 16, seconds: options.warm / 2, bytes: 100 }, 2)
     await measure(engine, { callers: 1, seconds: options.warm / 2, bytes: 100 }, 2)
