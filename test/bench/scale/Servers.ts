@@ -11,7 +11,8 @@ import * as Tokens from "../../tools/Tokens.ts"
 import * as Builds from "../Builds.ts"
 import * as ProcessTree from "../functions/ProcessTree.ts"
 
-const main = Builds.current()
+/** `CLI=FILE` selects another build. */
+const main = process.env["CLI"] ?? Builds.current()
 /** Below the ephemeral range, so that client connections cannot take these ports. */
 let nextPort = 21_000
 
