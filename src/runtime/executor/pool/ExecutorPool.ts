@@ -193,7 +193,7 @@ export class ExecutorPool implements Executor.Executor {
   }
 
   judgeCores(): IdleCores.Verdict {
-    return this.#idleCores.judge(performance.now())
+    return this.#idleCores.judge(this.#clock.now())
   }
 
   get cpuShortage(): number | undefined {
