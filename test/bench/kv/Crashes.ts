@@ -8,7 +8,7 @@ import { nodes, post, range } from "./Engines.ts"
 import * as Steps from "./Steps.ts"
 import * as Store from "./Store.ts"
 
-export const defaults = { faults: "instance,node,master", rounds: 5 }
+export const defaults = { faults: "instance,node", rounds: 5 }
 
 const services = { inline: {}, job: { jobs: { concurrency: 64 } } }
 
@@ -28,34 +28,34 @@ const findMaster = async (): Promise<number> => {
   return Number(members.find(({ role }) => role === "master")?.id.slice(1))
 }
 
-/** Starts executions until one runs on the node, because the queue chooses a job's. */
-const startOn = async (node: number, path: string): Promise<string> => {
-  for (let tries = 0; tries < 20; tries++) {
-    const id = crypto.randomUUID()
-    await post(node, path, { action: "start", id, path })
-    if ((await awaitAttempt(node, path, id, 0)).node === `n${node}`) return id
-  }
-  throw new Error(`no execution of ${path} ran on n${node}`)
+/** Returns the execution, and the node that runs it. */
+const start = async (node: number, path: string) => {
+  const id = crypto.randomUUID()
+  const isLocal = async () => (await Fleet.request(node, path)).headers["x-shoal-node"] === `n${node}`
+  await waitUntil(`n${node} has an instance`, isLocal)
+  await post(node, path, { action: "start", id, path })
+  return { id, path, node: Number((await awaitAttempt(node, path, id, 0)).node.slice(1)) }
 }
 
-/** Returns the seconds for each service. They all suffer the same fault. */
-const measure = async (fault: string): Promise<ReadonlyArray<number>> => {
-  const master = await findMaster()
-  const victim = fault === "master" ? master : (master + 1) % nodes.length
+/** Returns the seconds for each service. The queue chooses the job's node, and the inline run joins it there. */
+const measure = async (fault: string, round: number): Promise<ReadonlyArray<number>> => {
+  const job = await start(round % nodes.length, "/function/job")
+  const victim = job.node
   const witness = (victim + 1) % nodes.length
-  const paths = Object.keys(services).map((name) => `/function/${name}`)
-  for (const path of paths) for (const node of nodes) await waitUntil("it runs", () => post(node, path, { id: "none" }))
-  const started = await Fleet.inTurn(paths, async (path) => ({ path, id: await startOn(victim, path) }))
+  const started = [await start(victim, "/function/inline"), job]
+  const role = victim === await findMaster() ? "the master" : "not the master"
 
   const crashedAt = Date.now()
   await (fault === "instance"
-    ? Promise.all(paths.map((path) => Fleet.request(victim, path, JSON.stringify({ action: "exit" }))))
+    ? Promise.all(started.map(({ path }) => Fleet.request(victim, path, JSON.stringify({ action: "exit" }))))
     : Store.kill([victim]))
   const attempts = await Fleet.inTurn(started, ({ id, path }) => awaitAttempt(witness, path, id, 1))
+  const seconds = attempts.map(({ at }) => (at - crashedAt) / 1000)
+  console.log(`  n${victim}, ${role}: ${seconds.join(" and ")} s`)
 
   if (fault !== "instance") await Store.join(victim, witness)
   await Store.awaitHolders(nodes)
-  return attempts.map(({ at }) => (at - crashedAt) / 1000)
+  return seconds
 }
 
 export const run = async ({ faults, rounds }: typeof defaults): Promise<void> => {
@@ -67,7 +67,7 @@ export const run = async ({ faults, rounds }: typeof defaults): Promise<void> =>
   await Store.awaitHolders(nodes)
 
   for (const fault of faults.split(",")) {
-    const results = await Fleet.inTurn(range(rounds), () => measure(fault))
+    const results = await Fleet.inTurn(range(rounds), (round) => measure(fault, round))
     for (const [index, name] of Object.keys(services).entries()) {
       const seconds = results.map((each) => each[index] ?? NaN)
       console.log(`${fault}, ${name}: ${median(seconds).toFixed(2)} s; rounds: ${seconds.join(" ")}`)
