@@ -8,7 +8,7 @@ import { nodes, post, range } from "./Engines.ts"
 import * as Steps from "./Steps.ts"
 import * as Store from "./Store.ts"
 
-export const defaults = { faults: "instance,node", rounds: 5 }
+export const defaults = { faults: "instance,node,master", rounds: 5 }
 
 const services = { inline: {}, job: { jobs: { concurrency: 64 } } }
 
@@ -38,12 +38,13 @@ const start = async (node: number, path: string) => {
 }
 
 /** Returns the seconds for each service. The queue chooses the job's node, and the inline run joins it there. */
-const measure = async (fault: string, round: number): Promise<ReadonlyArray<number>> => {
-  const job = await start(round % nodes.length, "/function/job")
+const measure = async (fault: string): Promise<ReadonlyArray<number>> => {
+  const master = await findMaster()
+  const job = await start(fault === "master" ? master : (master + 1) % nodes.length, "/function/job")
   const victim = job.node
   const witness = (victim + 1) % nodes.length
   const started = [await start(victim, "/function/inline"), job]
-  const role = victim === await findMaster() ? "the master" : "not the master"
+  const role = victim === master ? "the master" : "not the master"
 
   const crashedAt = Date.now()
   await (fault === "instance"
@@ -67,7 +68,7 @@ export const run = async ({ faults, rounds }: typeof defaults): Promise<void> =>
   await Store.awaitHolders(nodes)
 
   for (const fault of faults.split(",")) {
-    const results = await Fleet.inTurn(range(rounds), (round) => measure(fault, round))
+    const results = await Fleet.inTurn(range(rounds), () => measure(fault))
     for (const [index, name] of Object.keys(services).entries()) {
       const seconds = results.map((each) => each[index] ?? NaN)
       console.log(`${fault}, ${name}: ${median(seconds).toFixed(2)} s; rounds: ${seconds.join(" ")}`)
