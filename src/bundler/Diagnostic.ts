@@ -34,6 +34,7 @@ export const maxProblems = 20
 
 /** An error or warning from rolldown. */
 export interface Diagnostic {
+  readonly code?: string | undefined
   readonly message: string
   readonly id?: string | undefined
   readonly loc?: { readonly line: number; readonly column: number; readonly file?: string | undefined } | undefined

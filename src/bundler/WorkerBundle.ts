@@ -242,8 +242,7 @@ const isDropped = ({ from, name }: Unbundled, { code }: OutputChunk): boolean =>
   Packages.isInShoal(from) && !Path.isAbsolute(name) &&
   !code.matchAll(importPattern).some(([, specifier = ""]) => Packages.nameOf(specifier) === name)
 
-/** Throws if the code does not compile or a required import is missing. */
-export const make = async (entry: string, options: Options): Promise<WorkerBundle> => {
+const bundle = async (entry: string, options: Options, lazyBarrel: boolean): Promise<WorkerBundle> => {
   const { external = [], generated, keepsLocations } = options
   const { rolldown } = await import("rolldown")
   const unresolved: Array<Diagnostic> = []
@@ -256,8 +255,7 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
     cwd: Path.dirname(entry),
     platform: "node",
     external: isBuiltin,
-    // Otherwise, `import { Effect } from "effect"` compiles every module of the package.
-    experimental: { lazyBarrel: true },
+    experimental: { lazyBarrel },
     plugins: [
       generated !== undefined && generatedModules(generated),
       externals(entry, external, unbundled),
@@ -305,6 +303,16 @@ export const make = async (entry: string, options: Options): Promise<WorkerBundl
     await build.close()
   }
 }
+
+/** Throws if the code does not compile or a required import is missing. */
+export const make = (entry: string, options: Options): Promise<WorkerBundle> =>
+  // Without lazy barrels, `import { Effect } from "effect"` would compile every module of the package. Rolldown refuses
+  // to skip any in a barrel that also re-exports everything from a CommonJS or built-in module.
+  bundle(entry, options, true).catch((cause) => {
+    const { errors = [] }: { errors?: ReadonlyArray<Diagnostic> } = Object(cause)
+    if (!errors.some(({ code }) => code === "LAZY_BARREL_UNLOADED_BINDING")) throw cause
+    return bundle(entry, options, false)
+  })
 
 /** Returns the platforms on which all of the required native code can run, or undefined if no native code is
  * required. */

@@ -46,3 +46,22 @@ describe("an import of native code", () => {
       Effect.map(runtimeOf(manifest, "node_modules/alias", "plain"), (runtime) => expect(runtime).toBe("process"))
   )
 })
+
+it.live.each(["node:path", "./legacy.cjs"])(
+  "bundles a barrel that also re-exports everything from %s",
+  (star) =>
+    Effect.gen(function*() {
+      const folder = yield* Project.of({
+        "package.json": JSON.stringify({ sideEffects: false, type: "module" }),
+        "index.js": `import { a, sep } from "./barrel.js"; export default () => a + sep`,
+        "barrel.js": `export { a } from "./a.js"; export { b } from "./b.js"; export * from "${star}"`,
+        "a.js": `export const a = "a"`,
+        "b.js": `export const b = "b"`,
+        "legacy.cjs": `exports.sep = "/"`
+      })
+      const { code } = yield* Bundler.bundle(Path.join(folder, "index.js"))
+      const file = Path.join(folder, "bundle.mjs")
+      Fs.writeFileSync(file, code)
+      expect((yield* Effect.promise(() => import(file))).default()).toBe("a/")
+    })
+)
