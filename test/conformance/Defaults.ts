@@ -38,6 +38,7 @@ export const suite = (send: Target["fetch"]): void => {
       "effect/Layer/CurrentMemoMap",
       "effect/Scope",
       "effect/http/HttpRouter",
+      "shoal/functions/AppContext",
       "shoal/functions/Defaults",
       "shoal/functions/Triggers"
     ])
