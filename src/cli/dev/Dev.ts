@@ -120,18 +120,15 @@ export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
       show: screen.show,
       packageFiles: new Map()
     }
-    const live = yield* Effect.forEach(bundles, (bundle) => DevFunctions.deploy(dependencies, bundle), {
-      concurrency: 4
-    })
+    const sources = bundles.map((bundle, at) => ({
+      bundle,
+      path: files[at] ?? "",
+      flags: DeployBundle.flagsAt(options.build, at)
+    }))
+    const initial = yield* Effect.forEach(sources, (each) => DevFunctions.start(dependencies, each), { concurrency: 4 })
     const names = bundles.map(({ name }) => name)
     const millis = (yield* Clock.currentTimeMillis) - started
     yield* screen.show({ event: "ready", nodes: nodes.length, millis, dataDir: folder, urls: urls(nodes, names) })
-    const initial = bundles.map((bundle, at) => ({
-      bundle,
-      path: files[at] ?? "",
-      flags: DeployBundle.flagsAt(options.build, at),
-      isLive: live[at] === true
-    }))
     const { logLevel } = options
     const logs = follow(nodes, { screen, logLevel, since: started })
     const upgrade = releases === undefined

@@ -36,7 +36,7 @@ const errorDebounce = "250 millis"
 const retryInterval = "1 second"
 
 /** Deploys a function, shows the result and returns whether the version is live. */
-export const deploy = (
+const deploy = (
   { deploy, show }: Dependencies,
   bundle: DeployBundle.Bundle
 ): Effect.Effect<boolean, never, Session> =>
@@ -74,12 +74,24 @@ const contentOf = (bundle: DeployBundle.Bundle): Uint8Array => {
   return Buffer.concat([assets?.index ?? code, Buffer.from(JSON.stringify([env, limits, options, domains, local]))])
 }
 
-/** Watches and redeploys one function until interrupted. `isLive` says whether the initial deploy succeeded. */
+/** A function that has been deployed once. */
+export interface Running extends Source {
+  readonly content: Uint8Array
+  readonly isLive: boolean
+}
+
+/** Notes the content before the deploy reads the local variables, so that `follow` finds any edit since then. */
+export const start = Effect.fnUntraced(function*(dependencies: Dependencies, source: Source) {
+  const content = contentOf(source.bundle)
+  return { ...source, content, isLive: yield* deploy(dependencies, source.bundle) } satisfies Running
+})
+
+/** Watches and redeploys one function until interrupted. */
 export const follow = Effect.fnUntraced(
-  function*(dependencies: Dependencies, { bundle: first, flags, path }: Source, isLive: boolean) {
+  function*(dependencies: Dependencies, { bundle: first, flags, path, ...deployed }: Running) {
     const watch = yield* SourceWatch.make(dependencies.packageFiles)
     const { name } = first
-    const last: { content: Uint8Array | undefined; isLive: boolean } = { content: contentOf(first), isLive }
+    const last: { content: Uint8Array | undefined; isLive: boolean } = deployed
     let reported = ""
     let lastError = ""
     /** Forces another build when the set of input files changes, because a newly added file may have been edited before

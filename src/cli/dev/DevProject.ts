@@ -13,11 +13,6 @@ export interface Dependencies extends DevFunctions.Dependencies {
   readonly remove: (name: string) => Effect.Effect<unknown, CommandError, Session>
 }
 
-/** A function that has been deployed once. */
-export interface Running extends DevFunctions.Source {
-  readonly isLive: boolean
-}
-
 const pollInterval = "2 seconds"
 
 /** Without arguments, `shoal dev` runs the project in the working directory, if there is one. */
@@ -37,16 +32,16 @@ export const follow = Effect.fnUntraced(function*(
   { flags, initial, paths }: {
     readonly paths: ReadonlyArray<string>
     readonly flags: DeployBundle.Flags
-    readonly initial: ReadonlyArray<Running>
+    readonly initial: ReadonlyArray<DevFunctions.Running>
   }
 ) {
   const fibers = yield* FiberMap.make<string, void, never>()
   const names = new Map<string, string>()
   let added = 0
-  const watch = (source: Running) => {
+  const watch = (source: DevFunctions.Running) => {
     added++
     names.set(source.path, source.bundle.name)
-    return FiberMap.run(fibers, source.path, Effect.scoped(DevFunctions.follow(dependencies, source, source.isLive)))
+    return FiberMap.run(fibers, source.path, Effect.scoped(DevFunctions.follow(dependencies, source)))
   }
   yield* Effect.forEach(initial, watch)
 
@@ -61,7 +56,7 @@ export const follow = Effect.fnUntraced(function*(
     for (const path of wanted.filter((path) => !names.has(path))) {
       const own = DeployBundle.flagsAt(flags, added)
       const bundle = yield* DeployBundle.make(path, own)
-      yield* watch({ path, bundle, flags: own, isLive: yield* DevFunctions.deploy(dependencies, bundle) })
+      yield* watch(yield* DevFunctions.start(dependencies, { path, bundle, flags: own }))
     }
   })
 

@@ -17,33 +17,37 @@ const folder = fs.mkdtempSync(join(tmpdir(), "shoal-dev-functions-"))
 afterAll(() => fs.rmSync(folder, { recursive: true, force: true }))
 
 /** Watches a file and deploys it to a fake cluster, where its contents determine the outcome. */
-const follow = Effect.fnUntraced(function*(name: string, text: string, bundler: BundlerModule = FakeBundler) {
-  const path = join(folder, `${name}.ts`)
-  const save = (next: string) => Effect.sync(() => fs.writeFileSync(path, next))
-  yield* save(text)
-  const deploys = yield* Queue.unbounded<string>()
-  const events = yield* Queue.unbounded<DevView.Event>()
-  const around: DevFunctions.Dependencies = {
-    packageFiles: new Map(),
-    show: (event) => event.event === "saved" ? Effect.void : Queue.offer(events, event),
-    deploy: Effect.fnUntraced(function*({ code, assets }) {
-      const deployed = Buffer.from(assets?.index ?? code).toString()
-      yield* Queue.offer(deploys, deployed)
-      if (deployed.startsWith("hangs")) return yield* Effect.never
-      if (deployed.startsWith("throws")) return yield* new CommandError({ message: `${name} does not start` })
-      return { name, version: deployed, started: { node: "n1", tookMs: 5 } }
-    })
+const follow = Effect.fnUntraced(
+  function*(name: string, text: string, bundler: BundlerModule = FakeBundler, beforeWatching = () => {}) {
+    const path = join(folder, `${name}.ts`)
+    const save = (next: string) => Effect.sync(() => fs.writeFileSync(path, next))
+    yield* save(text)
+    const deploys = yield* Queue.unbounded<string>()
+    const events = yield* Queue.unbounded<DevView.Event>()
+    const around: DevFunctions.Dependencies = {
+      packageFiles: new Map(),
+      show: (event) => event.event === "saved" ? Effect.void : Queue.offer(events, event),
+      deploy: Effect.fnUntraced(function*({ code, assets }) {
+        const deployed = Buffer.from(assets?.index ?? code).toString()
+        yield* Queue.offer(deploys, deployed)
+        if (deployed.startsWith("hangs")) return yield* Effect.never
+        if (deployed.startsWith("throws")) return yield* new CommandError({ message: `${name} does not start` })
+        return { name, version: deployed, started: { node: "n1", tookMs: 5 } }
+      })
+    }
+    const session = Session.of({ ...Sessions.make().session, loadBundler: Effect.succeed(bundler) })
+    const bundle = yield* Effect.provideService(DeployBundle.make(path), Session, session)
+    const running = yield* Effect.provideService(DevFunctions.start(around, { path, bundle }), Session, session)
+    yield* Effect.all([Queue.takeAll(deploys), Queue.takeAll(events)])
+    beforeWatching()
+    yield* Effect.forkScoped(Effect.provideService(DevFunctions.follow(around, running), Session, session))
+    const next = Effect.map(
+      Queue.take(events),
+      (event) => event.event === "deployed" ? event.version : event.event === "broken" ? event.message : event.event
+    )
+    return { save, next, deploys }
   }
-  const session = Session.of({ ...Sessions.make().session, loadBundler: Effect.succeed(bundler) })
-  const bundle = yield* Effect.provideService(DeployBundle.make(path), Session, session)
-  const following = DevFunctions.follow(around, { path, bundle }, true)
-  yield* Effect.forkScoped(Effect.provideService(following, Session, session))
-  const next = Effect.map(
-    Queue.take(events),
-    (event) => event.event === "deployed" ? event.version : event.event === "broken" ? event.message : event.event
-  )
-  return { save, next, deploys }
-})
+)
 
 describe("a function in shoal dev", () => {
   it.live("is redeployed on save only if it changed", () =>
@@ -55,6 +59,17 @@ describe("a function in shoal dev", () => {
       yield* save("three")
       assert.strictEqual(yield* next, "three")
       assert.deepStrictEqual(yield* Queue.takeAll(deploys), ["two", "three"])
+    }).pipe(Effect.scoped))
+
+  it.live("is redeployed if its local variables change before it is watched", () =>
+    Effect.gen(function*() {
+      const { next } = yield* follow(
+        "early",
+        "one",
+        FakeBundler,
+        () => fs.writeFileSync(join(folder, ".env.local"), "A=1")
+      )
+      assert.strictEqual(yield* next, "one")
     }).pipe(Effect.scoped))
 
   it.live("is reported as broken if it fails to compile or start, and as live once fixed", () =>
