@@ -108,6 +108,8 @@ it("holds up its node's stop, and is not repeated", async () => {
 
 it.each(["n3", "n1"])("continues after a crash of %s", async (name) => {
   const node = site.cluster.node(name)
+  // The store survives another crash only once the node that last restarted holds a copy again.
+  await expect.poll(() => witness().json("/system/kv"), { timeout }).toMatchObject({ completeCopies: 3 })
   const jobs = await countJobs("flows")
   await begin(node, "flows", name)
   expect(await countJobs("flows")).toBeLessThanOrEqual(jobs)

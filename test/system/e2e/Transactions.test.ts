@@ -61,8 +61,9 @@ it("continues without the tiebreaker only after a recovery", async () => {
   const survivor = site.cluster.node(tiebreaker === "n1" ? "n2" : "n1")
   const server = `--server=${survivor.http}`
   site.cluster.node(tiebreaker).kill("SIGKILL")
+  // Until the node has been declared dead, the advice is to wait, and a recovery is refused.
   await expect.poll(() => stderrOf("forget", tiebreaker, server), { interval: 1000 })
-    .toContain("shoal kv recover --accept-loss")
+    .toMatch(/behind a network failure.*shoal kv recover --accept-loss/)
 
   expect(await stderrOf("kv", "recover", "--accept-loss", server)).toContain(`keeps the copy on ${survivor.name}`)
   await site.run("forget", tiebreaker, server)
