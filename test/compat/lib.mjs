@@ -49,8 +49,6 @@ export const noComplaints = (expected) => {
 }
 /** Held jobs and peers that are slow to start are reported as problems. */
 export const problems = /problem detected/
-/** What a restarted node reports until its peers have started too. */
-export const slowPeers = /check=schedules cause="schedules are waiting for n|check=jobs cause="\d+ jobs? (is|are) held/
 
 // ---- Recordings
 

@@ -1,6 +1,6 @@
 // The checkout opens the data directories of three 0.1.0 nodes after a power failure.
 import assert from "node:assert/strict"
-import { ask, atAll, call, noComplaints, read, recorded, shoal, slowPeers, start, untar, url, whole, write } from "../lib.mjs"
+import { ask, atAll, call, noComplaints, read, recorded, shoal, start, untar, url, whole, write } from "../lib.mjs"
 
 untar(recorded("data.tar.gz"), ".")
 const held = (name) => JSON.parse(read(`data/${name}.json`))
@@ -25,5 +25,5 @@ assert.equal((await fetch(`${url(3)}/function/gone`)).status, 404, "a removed fu
 
 await shoal(`deploy ${write("later.ts", `export default () => new Response("new")`)} --server ${url(2)}`)
 assert.equal(await call(3, "later"), "new")
-noComplaints(slowPeers)
+noComplaints()
 process.exit()

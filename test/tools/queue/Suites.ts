@@ -206,7 +206,9 @@ const regular = [
 ]
 
 const compatibility = [
-  ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"]
+  // These accept no reported problem, and a node reports its peers if they start much later, as on a busy machine.
+  ["0.1.0", "0.2.0", "0.3.0"].flatMap((release) => compat(`compat-${release}`, "data", { ...gate, kind: "exclusive" })),
+  ["0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0", "0.9.0", "0.10.0"]
     .flatMap((release) => compat(`compat-${release}`, "data", gate)),
   compat("compat-0.3.0", "backup jobs/embedded jobs/postgres", full),
   compat("compat-0.4.0", "backup", full),

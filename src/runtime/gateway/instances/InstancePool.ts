@@ -19,12 +19,12 @@ import { Locality } from "../dispatch/Locality.ts"
 import { ResponseHeadCache } from "../http/ResponseHeadCache.ts"
 import * as IdlePolicy from "./IdlePolicy.ts"
 import { InstanceSet, maxBackoffMs, type Owner as SetOwner } from "./InstanceSet.ts"
+import { PoolLoad } from "./PoolLoad.ts"
 import * as ScalingPolicy from "./ScalingPolicy.ts"
 import type { Slot } from "./Slot.ts"
 
 /** The idle timeout of a replaced version. It is short so that the old code's timers stop soon after a deploy. */
 const replacedIdleMs = 3000
-const busyMs = 500
 /** Below this utilization, one busy sample cannot make `ScalingPolicy` scale up. */
 const restingUtilization = 0.25
 /** A resting pool is still visited this often, because a group's member can be busy without calls. */
@@ -90,14 +90,10 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   /** When a lookup last searched for warm peers. */
   discoveredAt = -Infinity
   readonly #owner: Owner<Call>
+  readonly #meter = new PoolLoad()
   #restsUntil = 0
-  #costMs = 0
   /** When the newest instance became ready. */
   #readyAt = 0
-  /** True if the instances spend most of their time running code rather than waiting for I/O. */
-  #isCpuBound = false
-  /** The instances' utilization, averaged over `busyMs` so that one garbage collection does not change it. */
-  #busy = 0
   /** How many calls an instance may have in flight now. */
   #concurrency: number
   /** Whether an instance gets one call at a time. The first one tells. */
@@ -139,12 +135,21 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       waiting += Math.max(1, instance.backlog ?? 0, resuming) - 1
     }
     const needsCore = !this.#isCapped && !slots.some(({ instance }) => instance.isBlocked === true)
-    return { instances: slots.length, calls, waiting, costMs: this.#costMs, utilization, saturated, needsCore, queueMs }
+    return {
+      instances: slots.length,
+      calls,
+      waiting,
+      costMs: this.#meter.costMs,
+      utilization,
+      saturated,
+      needsCore,
+      queueMs
+    }
   }
 
   /** Whether calls are queued only because of the concurrency limit. */
   get #isCapped(): boolean {
-    return this.queue.size > 0 && !this.#isCpuBound && this.starting === 0 && this.slots.length > 0
+    return this.queue.size > 0 && !this.#meter.isCpuBound && this.starting === 0 && this.slots.length > 0
       && this.slots.every(({ inflight }) => inflight >= this.#concurrency)
   }
 
@@ -189,14 +194,14 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     if (!this.#isSerial || this.isPinned || Versions.limit(manifest.limits, "instances") !== "auto") return limit
 
     // Starts are costly, so their number at most doubles with each round.
-    const allowed = ScalingPolicy.serialLimit(limit, { cores, usedCores: this.#busy * slots.length })
+    const allowed = ScalingPolicy.serialLimit(limit, { cores, usedCores: this.#meter.busy * slots.length })
     return Math.min(allowed, Math.max(2 * limit, 2 * slots.length))
   }
 
   /** How long a call may wait for an instance. At a concurrency of 1, a queue is normal and does not imply overload. */
   get #maxQueueMs(): number {
     const { timeoutMs } = this.manifest.limits
-    return Math.max(ScalingPolicy.queueTargetMs(this.#costMs), this.#baseConcurrency === 1 ? timeoutMs / 2 : 0)
+    return Math.max(ScalingPolicy.queueTargetMs(this.#meter.costMs), this.#baseConcurrency === 1 ? timeoutMs / 2 : 0)
   }
 
   get maxQueue(): number {
@@ -285,7 +290,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
 
     // Under heavy load, the balancer has already looked for a faster peer, so queue the call instead of trying each
     // peer.
-    const prefersQueue = this.#isCpuBound && (this.policy.isHot || ScalingPolicy.isQueueShort(this.load))
+    const prefersQueue = this.#meter.isCpuBound && (this.policy.isHot || ScalingPolicy.isQueueShort(this.load))
     return prefersQueue && this.#canQueue() ? "starting" : "full"
   }
 
@@ -302,7 +307,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
       const hasRoom = slot.inflight < concurrency && slot.use !== "surplus" && !isClosed
       if (!hasRoom || load >= least) continue
       // A call that waits in the pool instead of the instance can still run elsewhere.
-      if (backlog >= ScalingPolicy.backlogLimit(costMs || this.#costMs)) continue
+      if (backlog >= ScalingPolicy.backlogLimit(costMs || this.#meter.costMs)) continue
       // The tag is tested first, so that the normal case does not read the clock.
       if (slot.health._tag !== "Responsive" && !slot.takes(this.#owner.now())) continue
 
@@ -319,7 +324,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     if (this.queue.size >= this.#countPendingCapacity() + this.maxQueue) return false
 
     // `findExpired` rejects I/O-bound calls at the full limit, so their queue closes well before that.
-    const maxWaitMs = this.#isCpuBound ? this.#maxQueueMs : this.#maxQueueMs / 2
+    const maxWaitMs = this.#meter.isCpuBound ? this.#maxQueueMs : this.#maxQueueMs / 2
     return this.#waitedMs(oldest, this.#owner.now()) < maxWaitMs
   }
 
@@ -362,34 +367,6 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return extra
   }
 
-  /** Updates the estimates of the instances' cost and load. Returns the mean share of their event loop or of their
-   * concurrency that is in use, whichever is greater. */
-  #sample(now: number): number {
-    const count = this.slots.length
-    let busy = 0
-    let used = 0
-    let cost = 0
-    let measured = 0
-    for (const { connections, idleSince, inflight, instance } of this.slots) {
-      const { costMs = 0 } = instance
-      // Open connections cannot move to a new instance, so their load alone must not trigger a scale-up.
-      const hasOnlyConnections = connections > 0 && inflight === 0 && now - idleSince > 100
-      const utilization = hasOnlyConnections ? 0 : instance.utilization ?? 0
-      busy += utilization
-      used += Math.max(utilization, inflight / this.#concurrency)
-      cost += costMs
-      if (costMs > 0) measured++
-    }
-
-    if (measured > 0) this.#costMs = cost / measured
-    this.#isCpuBound = busy > count / 2
-    const rise = busy / Math.max(1, count) - this.#busy
-    this.#busy += rise * Math.min(1, ScalingPolicy.weightMs(this.policy, now, rise > 0) / busyMs)
-    this.#updateConcurrency()
-    if (used === 0) this.queueMs /= 2
-    return used / Math.max(1, count)
-  }
-
   #judgeCores(): IdleCores.Verdict {
     return this.#owner.executor.judgeCores?.() ?? "idle"
   }
@@ -412,7 +389,9 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
   /** Samples the instances and applies the policy's decision. */
   #scale(now: number): void {
     const count = this.slots.length
-    const utilization = this.#sample(now)
+    const utilization = this.#meter.sample(this, this.#concurrency, now)
+    this.#updateConcurrency()
+    if (utilization === 0) this.queueMs /= 2
 
     const wasOverloaded = this.policy.isOverloaded
     const { load } = this
@@ -449,7 +428,7 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
         this.#owner.eviction.offers("reclaimable", this.manifest))
     this.#concurrency = prefersCopies || this.#isSerial
       ? this.#baseConcurrency
-      : ScalingPolicy.concurrencyLimit(limits, this.#busy)
+      : ScalingPolicy.concurrencyLimit(limits, this.#meter.busy)
   }
 
   /** Counts the calls that could soon run on instances that are starting or briefly busy. */
