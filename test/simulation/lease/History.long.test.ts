@@ -21,11 +21,14 @@ it.each(
   async (scene, size) => expect(await History.run({ seed: 1, size, only: [scene] })).toBeUndefined()
 )
 
-it("lets a master stop while its side is waiting for the lease", async () => {
+it.each([
+  { who: "a master", seed: 270_800_028, only: [""] },
+  { who: "a replica whose copy has diverged from its master's", seed: 390_000_002 }
+])("lets $who stop while its side is waiting for the lease", async ({ only, seed }) => {
   const stops: Array<number> = []
   const onTime = (event: string, seconds: number) => void (event === "a member's stop" && stops.push(seconds))
   const previous = await Releases.load(PreviousRelease.version)
-  expect(await History.run({ seed: 270_800_028, only: [""], previous, onTime })).toBeUndefined()
+  expect(await History.run({ seed, only, previous, onTime })).toBeUndefined()
   expect(Math.max(...stops)).toBeLessThan(10)
 })
 
