@@ -12,8 +12,9 @@ import * as Outlook from "./Outlook.ts"
 import * as Survey from "./Survey.ts"
 import type { Writer } from "./Writer.ts"
 
-/** How long to wait without progress, in milliseconds: for a recruit, and for any other member to step in. */
-const patience = { recruit: 25_000, anyone: 2000 }
+/** How long to wait without progress, in milliseconds: for a recruit, for one that must first get the lease, as it does
+ * within seconds of a crash, and for any other member to step in. */
+const patience = { recruit: 25_000, lease: 5000, anyone: 2000 }
 const maxWait = 10 * 60_000
 const pollInterval = { min: 20, max: 250 }
 const reportInterval = 10_000
@@ -150,7 +151,9 @@ export class Departure {
         } else if (reply._tag !== "Silent" || !holder.actor.peek(Outlook.heirs).some(({ id }) => id === member.id)) {
           return false
         }
-        if (now - progress.at > patience.recruit || now > deadline || master.obstacle !== undefined) return false
+        const needsLease = holder.settings.isLeased && reply._tag === "Answer" && Survey.mustRecoverFirst(reply, held)
+        const maxIdle = needsLease ? patience.lease : patience.recruit
+        if (now - progress.at > maxIdle || now > deadline || master.obstacle !== undefined) return false
         if (now - reportedAt >= reportInterval) {
           reportedAt = now
           yield* Effect.annotateLogs(Effect.logInfo("waiting for a member to load the state"), {

@@ -46,11 +46,6 @@ export class Writer {
     return this.last.sequence > this.published || this.holder.draft?.isPending() === true
   }
 
-  /** Whether this member wrote the copy's latest batch. */
-  get wroteLast(): boolean {
-    return this.holder.table.held?.writers[0]?.[0] === this.last.writer
-  }
-
   /** A version that covers this has the key's latest write. That is the write's own stamp, unless it was restored or has
    * left no entry. The key's next write gets a higher stamp, so that a member can tell which came first. */
   positionOf(key: string): Version.Dot {

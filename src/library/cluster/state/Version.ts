@@ -56,10 +56,6 @@ export const covers = (self: Version | undefined, { sequence, writer }: Dot): bo
 export const contains = (self: Version | undefined, { writers: [head] }: Version): boolean =>
   head === undefined || covers(self, { writer: head[0], sequence: head[1] })
 
-/** Whether `self` is from a later term of the same state. Under a lease, it then has every acknowledged write of `other`. */
-export const isLaterTerm = (self: Version | undefined, other: Version): boolean =>
-  self?.origin === other.origin && self.epoch > other.epoch
-
 /** Records that `self` supersedes `other`. */
 export const merge = (self: Version, other: Version): Version => {
   const writers = new Map(self.writers.slice(0, 1))
