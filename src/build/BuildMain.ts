@@ -179,7 +179,7 @@ const indexes = (): void => {
 /** Builds the dashboard into a module that `gateway/admin/Dashboard` imports. */
 const page = async (): Promise<void> => {
   const file = Path.join(dist, `${Published.outputName(Entries.page)}.js`)
-  const html = await DashboardBuild.make(Path.dirname(Path.join(root, Entries.page)))
+  const html = await DashboardBuild.make(Path.dirname(Path.join(root, Entries.page)), [Licenses.plugin])
   Fs.mkdirSync(Path.dirname(file), { recursive: true })
   Fs.writeFileSync(file, `export default ${JSON.stringify(html)}\n`)
 }

@@ -20,6 +20,7 @@ const packages = {
   curl: "apt curl",
   "docker-registry": "apt docker-registry",
   etcd: "conda etcd",
+  "firefox-esr": "apt firefox-esr",
   go: "apt golang",
   gunicorn: "apt gunicorn",
   h2load: "apt nghttp2-client",

@@ -1,31 +1,70 @@
-/** The page's address after the `#`: the path of an app, and parameters for the project and the open execution. */
-export type Parameter = "environment" | "execution" | "function" | "project"
+/** The page's address after the `#`, which is the only record of what the page shows. */
+import { changed } from "./Dom.ts"
+
+export type Parameter =
+  | "call"
+  | "environment"
+  | "execution"
+  | "executions"
+  | "find"
+  | "function"
+  | "functions"
+  | "job-state"
+  | "jobs"
+  | "key"
+  | "keys"
+  | "namespace"
+  | "namespace-name"
+  | "namespaces"
+  | "prefix"
+  | "project"
+  | "queues"
+  | "revisions"
+  | "schedules"
+  | "search"
+  | "sort"
+  | "workflow"
+  | "workflow-key"
+  | "workflow-state"
+  | "workflows"
 
 export interface Change extends Partial<Record<Parameter, string | undefined>> {
   readonly path?: string
 }
 
-const listeners: Array<() => void> = []
-
-export const path = (): string => location.hash.slice(1).split("?")[0] ?? ""
+export const path = (): string => location.hash.slice(1).split("?")[0] || "/"
 
 const parameters = (): URLSearchParams => new URLSearchParams(/\?(.*)/s.exec(location.hash)?.[1] ?? "")
 
 export const get = (name: Parameter): string | undefined => parameters().get(name) ?? undefined
 
-/** Calls `listener` after each change, whether by `go`, a link or the browser's history. */
-export const onChange = (listener: () => void): void => {
-  listeners.push(listener)
-  addEventListener("popstate", listener)
-}
-
-/** Keeps the parts that `change` lacks, and removes those that are undefined. */
-export const go = ({ path: next = path() || "/", ...change }: Change): void => {
-  const all = parameters()
+const format = ({ path: next = path(), ...change }: Change, all: URLSearchParams): string => {
   for (const [name, value] of Object.entries(change)) {
     if (value === undefined) all.delete(name)
     else all.set(name, value)
   }
-  history.pushState(null, "", `#${next}${all.size > 0 ? `?${all}` : ""}`)
-  for (const listener of listeners) listener()
+  return `#${next}${all.size > 0 ? `?${all}` : ""}`
+}
+
+/** Returns the current address with a change, which removes the parameters that are undefined. */
+export const changing = (change: Change): string => format(change, parameters())
+
+/** Returns an address that keeps none of the current parameters. */
+export const of = (whole: Change): string => format(whole, new URLSearchParams())
+
+export const go = (address: string): void => {
+  location.hash = address
+  changed()
+}
+
+/** Changes the address without a new entry in the browser's history, as typing should. */
+export const replace = (change: Change): void => {
+  history.replaceState(history.state, "", changing(change))
+  changed()
+}
+
+/** Returns the function whose panel is open, from `#/apps/NAME/TAB`. */
+export const app = (): { readonly name: string; readonly tab: string | undefined } | undefined => {
+  const [, name, tab] = /^\/apps\/([^/]+)(?:\/(\w+))?$/.exec(path()) ?? []
+  return name === undefined ? undefined : { name, tab }
 }

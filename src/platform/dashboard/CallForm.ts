@@ -1,94 +1,73 @@
-/** A form that calls a function and streams the response as plain text. The admin API proxies the call, so the
- * browser never contacts the function directly. */
+/** A form that calls a function, and shows the response as it was sent. The admin API proxies the call, so the browser
+ * never contacts the function directly.
+ *
+ * Invariants: M5 (at most `maxDrafts` forms are kept, each with at most `maxBytes` of its response). */
 import type * as Schemas from "../api/Schemas.ts"
 import * as Client from "./Client.ts"
-import { type Element, h, remark } from "./Dom.ts"
-import * as Polling from "./Polling.ts"
-import { changed } from "./State.ts"
+import { link } from "./Controls.ts"
+import { changed, type Element, h, remark } from "./Dom.ts"
+import * as Log from "./Log.ts"
+import * as Resource from "./Resource.ts"
 import * as Text from "./Text.ts"
 
-interface CallResult {
+interface Head {
   readonly status: number
   readonly headers: ReadonlyArray<readonly [string, string]>
-  readonly text: string
-  readonly bytes: number
-  readonly tookMs: number
-  readonly isOver: boolean
 }
 
-/** Maximum number of response characters to display. */
-const maxText = 200_000
+interface CallResult extends Head {
+  /** The start of the body. */
+  readonly body: Uint8Array
+  readonly bytes: number
+  readonly tookMs: number
+}
 
 const methods = ["GET", "POST", "PUT", "PATCH", "DELETE"] as const
 
-let method: typeof methods[number] = "GET"
-let result: CallResult | undefined
-let problem: string | undefined
-let activeCall: AbortController | undefined
+/** A function's form, which outlives a visit to another tab or function. */
+interface Draft {
+  method: typeof methods[number]
+  path: string
+  body: string
+  result: CallResult | undefined
+  problem: string | undefined
+  /** Set while a call runs. */
+  call: AbortController | undefined
+}
 
-export const reset = (): void => {
-  activeCall?.abort()
-  activeCall = result = problem = undefined
-  method = "GET"
+const maxBytes = 200_000
+const maxDrafts = 20
+
+const drafts = new Map<string, Draft>()
+
+const draftOf = (name: string): Draft => {
+  const blank = { method: "GET", path: "/", body: "", result: undefined, problem: undefined, call: undefined } as const
+  const draft = drafts.get(name) ?? { ...blank }
+  drafts.delete(name)
+  drafts.set(name, draft)
+  for (const [oldest, { call }] of [...drafts].slice(0, -maxDrafts)) {
+    call?.abort()
+    drafts.delete(oldest)
+  }
+  return draft
 }
 
 /** Reads a proxied response: one JSON line with the status and headers, followed by the body. */
-const read = async (response: Response, beganAt: number, isCurrent: () => boolean): Promise<void> => {
-  const decoder = new TextDecoder()
-  let head: Pick<CallResult, "status" | "headers"> | undefined
-  let text = ""
-  let bytes = 0
-  const show = (isOver: boolean) => {
-    if (head === undefined || !isCurrent()) return
-    result = { ...head, text, bytes, tookMs: performance.now() - beganAt, isOver }
+const read = async (response: Response, draft: Draft, beganAt: number): Promise<void> => {
+  const kept = new Uint8Array(2 * maxBytes)
+  let length = 0
+  let head: Head | undefined
+  for await (const chunk of response.body ?? []) {
+    if (length < kept.length) kept.set(chunk.subarray(0, kept.length - length), length)
+    length += chunk.length
+    const start = kept.subarray(0, length).indexOf(0x0a) + 1
+    if (start === 0) continue
+
+    head ??= JSON.parse(new TextDecoder().decode(kept.subarray(0, start))) as Head
+    const body = kept.subarray(start, Math.min(length, start + maxBytes))
+    draft.result = { ...head, body, bytes: length - start, tookMs: performance.now() - beganAt }
     changed()
   }
-  for await (const chunk of response.body ?? []) {
-    bytes += chunk.length
-    if (text.length < maxText) text += decoder.decode(chunk, { stream: true })
-    const end = head === undefined ? text.indexOf("\n") : -1
-    if (end >= 0) {
-      head = JSON.parse(text.slice(0, end)) as Pick<CallResult, "status" | "headers">
-      bytes -= new TextEncoder().encode(text.slice(0, end + 1)).length
-      text = text.slice(end + 1)
-    }
-    text = text.slice(0, maxText)
-    show(false)
-  }
-  show(true)
-}
-
-const call = async (name: string, form: HTMLFormElement): Promise<void> => {
-  const fields = new FormData(form)
-  const field = (name: string): string => {
-    const value = fields.get(name)
-    return typeof value === "string" ? value : ""
-  }
-  const own = activeCall = new AbortController()
-  result = problem = undefined
-  changed()
-  const beganAt = performance.now()
-  const body = field("body")
-  // Percent-encode any characters that are not valid in a URL.
-  const path = new URL(`function/${name}${field("path").replace(/^(?![/?])/, "/")}`, "http://node/")
-  try {
-    const response = await Client.open("POST /system/call", {
-      signal: own.signal,
-      payload: {
-        method,
-        path: path.pathname + path.search,
-        headers: body === "" ? {} : { "content-type": isJson(body) ? "application/json" : "text/plain; charset=utf-8" },
-        body: Client.base64(new TextEncoder().encode(body))
-      }
-    })
-    await read(response, beganAt, () => activeCall === own)
-  } catch (error) {
-    if (activeCall === own) problem = Client.messageOf(error)
-  }
-  if (activeCall !== own) return
-  activeCall = undefined
-  changed()
-  void Polling.refresh()
 }
 
 const isJson = (text: string): boolean => {
@@ -100,14 +79,47 @@ const isJson = (text: string): boolean => {
   }
 }
 
-/** Pretty-prints JSON and leaves other text unchanged. */
-const pretty = (text: string): string =>
-  /^\s*[[{]/.test(text) && isJson(text) ? JSON.stringify(JSON.parse(text), null, 2) : text
+const call = async (name: string, draft: Draft): Promise<void> => {
+  if (draft.call !== undefined) return
+  const { signal } = draft.call = new AbortController()
+  draft.result = undefined
+  draft.problem = undefined
+  changed()
 
-const renderResult = ({ bytes, headers, isOver, status, text, tookMs }: CallResult): Element => {
+  const beganAt = performance.now()
+  const body = draft.method === "GET" ? "" : draft.body
+  // Percent-encode any characters that are not valid in a URL.
+  const { pathname, search } = new URL(`function/${name}${draft.path.replace(/^(?![/?])/, "/")}`, "http://node/")
+  const payload = {
+    method: draft.method,
+    path: pathname + search,
+    headers: body === "" ? {} : { "content-type": isJson(body) ? "application/json" : "text/plain; charset=utf-8" },
+    body: new TextEncoder().encode(body).toBase64()
+  }
+  try {
+    await read(await Client.open("POST /system/call", { payload }, signal), draft, beganAt)
+  } catch (error) {
+    const cause = signal.aborted ? "You stopped the call." : Text.sentence(Client.toError(error).message)
+    draft.problem = draft.result === undefined ? cause : `${cause} The response is incomplete.`
+  }
+  draft.call = undefined
+  changed()
+  await Resource.refresh()
+}
+
+/** Returns undefined unless the body is UTF-8. One that is cut short may end within a character. */
+const decode = (body: Uint8Array, isWhole: boolean): string | undefined => {
+  try {
+    return new TextDecoder("utf-8", { fatal: true, ignoreBOM: true }).decode(body, { stream: !isWhole })
+  } catch {
+    return undefined
+  }
+}
+
+const renderResult = (name: string, { body, bytes, headers, status, tookMs }: CallResult, isOver: boolean): Element => {
   const header = (name: string) => headers.find(([other]) => other.toLowerCase() === name)?.[1]
-  const node = header("x-shoal-node")
-  const start = header("x-shoal-start")
+  const [node, start, callId] = ["x-shoal-node", "x-shoal-start", "x-call-id"].map(header)
+  const text = decode(body, isOver && bytes === body.length)
   return h(
     "div",
     { class: "answer" },
@@ -117,10 +129,12 @@ const renderResult = ({ bytes, headers, isOver, status, text, tookMs }: CallResu
       h("b", { class: status < 400 ? "good" : "bad" }, String(status)),
       h("span", {}, isOver ? Text.duration(tookMs) : "still receiving …"),
       h("span", {}, Text.size(bytes)),
-      node !== undefined && h("span", {}, `ran on ${node}${start === undefined ? "" : `, ${start}`}`)
+      node !== undefined && h("span", {}, `ran on ${node}${start === undefined ? "" : `, ${start}`}`),
+      callId !== undefined && link("Logs of this call", Log.addressOf(name, callId))
     ),
-    h("pre", { tabindex: "0", "aria-label": "Response body" }, isOver ? pretty(text) : text),
-    bytes > maxText && remark("The response is too long to show in full."),
+    h("pre", { tabIndex: 0, "aria-label": "Response body" }, text ?? body.toBase64()),
+    text === undefined && remark("The response is not UTF-8 text, so this is its Base64."),
+    bytes > body.length && remark("The response is too long to show in full."),
     h(
       "details",
       {},
@@ -130,56 +144,52 @@ const renderResult = ({ bytes, headers, isOver, status, text, tookMs }: CallResu
   )
 }
 
-export const view = ({ name }: Schemas.Listed): Element =>
-  h(
-    "form",
-    {
-      class: "call",
-      on: {
-        submit: (event: SubmitEvent) => {
-          event.preventDefault()
-          void call(name, event.currentTarget as HTMLFormElement)
-        }
-      }
-    },
+const renderFields = (name: string, draft: Draft): ReadonlyArray<Element | false> => {
+  const bind = (field: "body" | "method" | "path") => ({
+    name: field,
+    value: draft[field],
+    onInput: ({ target }: { readonly target: HTMLInputElement }) => {
+      Object.assign(draft, { [field]: target.value })
+      changed()
+    }
+  })
+  // Two calls could each change data.
+  const onClick = (event: MouseEvent): void => void (event.detail > 1 && event.preventDefault())
+  return [
     h(
       "div",
       { class: "request" },
-      h(
-        "select",
-        {
-          "aria-label": "Method",
-          on: {
-            change: ({ target }: { readonly target: HTMLSelectElement }) => {
-              method = methods.find((each) => each === target.value) ?? "GET"
-              changed()
-            }
-          }
-        },
-        ...methods.map((name) => h("option", { selected: name === method }, name))
-      ),
+      h("select", { ...bind("method"), "aria-label": "Method" }, ...methods.map((value) => h("option", { value }, value))),
       h(
         "label",
         {},
         h("span", {}, `/function/${name}`),
-        h("input", {
-          name: "path",
-          value: "/",
-          "aria-label": "Path and query",
-          autocomplete: "off",
-          spellcheck: "false"
-        })
+        h("input", { ...bind("path"), "aria-label": "Path and query", autocomplete: "off", spellcheck: false })
       ),
-      h("button", { class: "primary" }, "Call")
+      h("button", { class: "primary", "aria-disabled": String(draft.call !== undefined), onClick }, "Call")
     ),
-    method !== "GET" &&
-      h("textarea", { name: "body", rows: "4", placeholder: "Body", "aria-label": "Body", spellcheck: "false" }),
+    draft.method !== "GET" &&
+    h("textarea", { ...bind("body"), rows: 4, placeholder: "Body", "aria-label": "Body", spellcheck: false })
+  ]
+}
+
+export const view = ({ name }: Schemas.Described): Element => {
+  const draft = draftOf(name)
+  const { call: running, problem, result } = draft
+  const onSubmit = (event: SubmitEvent): void => {
+    event.preventDefault()
+    void call(name, draft)
+  }
+  return h(
+    "form",
+    { class: "call", onSubmit },
+    ...renderFields(name, draft),
     h(
       "div",
       { role: "status" },
       problem !== undefined && h("p", { class: "bad" }, problem),
-      result === undefined
-        ? activeCall !== undefined && remark("Calling …")
-        : renderResult(result)
-    )
+      result === undefined ? running && remark("Calling …") : renderResult(name, result, running === undefined)
+    ),
+    running && h("button", { type: "button", class: "link", onClick: () => running.abort() }, "Stop")
   )
+}

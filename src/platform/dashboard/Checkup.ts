@@ -1,37 +1,25 @@
-/** Shows the findings of `shoal doctor`, with their remedies. Its probes take seconds, so it is polled separately. */
+/** Shows the findings of `shoal doctor`, with their remedies. */
 import type * as Schemas from "../api/Schemas.ts"
 import * as Client from "./Client.ts"
-import { type Child, type Element, h, remark } from "./Dom.ts"
-import { changed, type Cluster, state } from "./State.ts"
-import * as Text from "./Text.ts"
+import type { Cluster } from "./Cluster.ts"
+import { type Child, type Element, h, remark, withCode } from "./Dom.ts"
+import * as Panel from "./Panel.ts"
+import * as Resource from "./Resource.ts"
+import type * as Text from "./Text.ts"
 
-const intervalMs = 10_000
-/** More failures would push the nodes off the first screen. */
-const maxShown = 3
+/** The failures that put data at risk come first, and then those that cause most others. */
+const worst = ["kv", "sql", "disk", "volumes", "replication", "members", "memory"]
 
-let last: { readonly at: number; readonly members: string } | undefined
-let isPolling = false
+const rankOf = ({ check }: Schemas.Finding): number => worst.includes(check) ? worst.indexOf(check) : worst.length
 
-/** Runs the checks if they are due. A change of the members makes the last result obsolete. */
-export const refresh = async (cluster: Cluster): Promise<void> => {
-  const members = cluster.members.map(({ id, startedAt, status }) => `${id} ${status} ${startedAt}`).join()
-  if (last?.members !== members) state.checkup = "pending"
-  if (isPolling || (last?.members === members && performance.now() - last.at < intervalMs)) return
-  isPolling = true
-  state.checkup = await Client.fetchJson("GET /system/doctor", { signal: AbortSignal.timeout(60_000) }).then(
-    (value) => value.findings,
-    (error) =>
-      Client.isOutOfScope(error)
-        ? "forbidden"
-        : [{ check: "doctor", isWell: false, text: Client.messageOf(error), remedy: "Run `shoal doctor`." }]
-  )
-  last = { at: performance.now(), members }
-  isPolling = false
-  changed()
+/** Its probes take seconds, so it is polled less often. */
+export const read = ({ revision }: Cluster): Text.Checkup => {
+  const options = { intervalMs: 10_000, timeoutMs: 60_000, revision }
+  const { error, isLate, isReplaced, value } = Resource.read("GET /system/doctor", {}, options)
+  if (Client.isOutOfScope(error)) return "forbidden"
+  if (error !== undefined) return [{ check: "doctor", isWell: false, text: error.message, remedy: "Run `shoal doctor`." }]
+  return value === undefined || isReplaced || isLate ? "pending" : value.findings
 }
-
-export const withCode = (text: string): ReadonlyArray<Child> =>
-  Text.sanitize(text).split("`").map((part, at) => at % 2 === 1 ? h("code", {}, part) : part)
 
 const list = (findings: ReadonlyArray<Schemas.Finding>): Element =>
   h(
@@ -48,24 +36,14 @@ const list = (findings: ReadonlyArray<Schemas.Finding>): Element =>
     )
   )
 
-export const view = (): Child => {
-  const findings = typeof state.checkup === "string"
-    ? []
-    : state.checkup.filter(({ remedy, isWell }) => !isWell || remedy !== null)
-  const failures = findings.filter(({ isWell }) => !isWell)
-  const warnings = findings.filter(({ isWell }) => isWell)
-  return findings.length > 0 && h(
-    "section",
-    { key: "problems", class: "problems", "aria-label": "Problems" },
-    list(failures.slice(0, maxShown)),
-    failures.length > maxShown &&
-      h("details", {}, h("summary", {}, `${failures.length - maxShown} more`), list(failures.slice(maxShown))),
+export const view = (cluster: Cluster): Child => {
+  const checkup = read(cluster)
+  const findings = typeof checkup === "string" ? [] : checkup
+  const failures = findings.filter(({ isWell }) => !isWell).toSorted((a, b) => rankOf(a) - rankOf(b))
+  const warnings = findings.filter(({ isWell, remedy }) => isWell && remedy !== null)
+  return Panel.view({ label: "Problems", class: "problems" }, () => [
+    failures.length > 0 && list(failures),
     warnings.length > 0 &&
-      h(
-        "details",
-        {},
-        h("summary", {}, `${warnings.length} warning${warnings.length === 1 ? "" : "s"}`),
-        list(warnings)
-      )
-  )
+    h("details", {}, h("summary", {}, `${warnings.length} warning${warnings.length === 1 ? "" : "s"}`), list(warnings))
+  ])
 }

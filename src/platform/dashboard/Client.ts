@@ -1,4 +1,4 @@
-/** The dashboard's admin API client. The token stays in memory and is sent only to the node that served the page.
+/** The dashboard's admin API client. The token is sent only to the node that served the page.
  * Requests omit cookies and the referrer, and never follow redirects. */
 import * as AdminRequest from "../api/AdminRequest.ts"
 import type * as Endpoints from "../api/Endpoints.ts"
@@ -15,9 +15,14 @@ export class RequestError extends Error {
   }
 }
 
-export const messageOf = (error: unknown): string => error instanceof Error ? error.message : String(error)
+/** A timeout, a broken connection and a truncated body all leave the request without a response. */
+export const toError = (cause: unknown): RequestError =>
+  cause instanceof RequestError ? cause : new RequestError(0, "The node is not responding.")
 
 let token = ""
+
+/** Empty while the page is locked. */
+export const getToken = (): string => token
 
 export const setToken = (given: string): void => {
   token = given
@@ -44,12 +49,9 @@ const toRequestError = async (response: Response): Promise<RequestError> => {
   )
 }
 
-export type Options<R extends AdminRequest.Route> = AdminRequest.Input<R> & { readonly signal?: AbortSignal }
-
-/** Returns a 2xx response without reading its body. Throws `RequestError` otherwise. */
-export const open = async <R extends AdminRequest.Route>(route: R, options: Options<R>): Promise<Response> => {
-  const { body = null, contentType, method, path } = AdminRequest.make(route, options)
-  const { signal } = options
+/** Returns a 2xx response without reading its body. Throws `RequestError` for any other. */
+export const open = async <R extends AdminRequest.Route>(route: R, input: AdminRequest.Input<R>, signal: AbortSignal): Promise<Response> => {
+  const { body = null, contentType, method, path } = AdminRequest.make(route, input)
   // The URL is relative, so that the dashboard also works behind a proxy that adds a path prefix.
   const response = await fetch(path.slice(1), {
     method,
@@ -62,31 +64,38 @@ export const open = async <R extends AdminRequest.Route>(route: R, options: Opti
     credentials: "omit",
     redirect: "error",
     referrerPolicy: "no-referrer",
-    signal: signal ?? null
-  }).catch((error: unknown) => {
-    if (signal?.aborted === true) throw error
-    throw new RequestError(0, "The node is not responding.")
+    signal
   })
   if (!response.ok) throw await toRequestError(response)
   return response
 }
 
-const timeoutMs = 10_000
-
 export const fetchJson = async <R extends AdminRequest.Route>(
   route: R,
-  options: Options<R>
-): Promise<Endpoints.Result<R>> => {
-  const response = await open<R>(route, { signal: AbortSignal.timeout(timeoutMs), ...options }).catch(
-    (error: unknown) => {
-      throw error instanceof RequestError ? error : new RequestError(0, "The node is not responding.")
-    }
-  )
-  return await response.json() as Endpoints.Result<R>
+  input: AdminRequest.Input<R>, signal: AbortSignal
+): Promise<Endpoints.Result<R>> => await (await open<R>(route, input, signal)).json() as Endpoints.Result<R>
+
+/** Leaves the node enough time to start a function. */
+const commandTimeoutMs = 60_000
+
+export const send = <R extends AdminRequest.Route>(
+  route: R,
+  input: AdminRequest.Input<R>
+): Promise<Endpoints.Result<R>> => fetchJson<R>(route, input, AbortSignal.timeout(commandTimeoutMs))
+
+export interface Page<R extends AdminRequest.Route> {
+  readonly items: Endpoints.Result<R>
+  /** The value of `after` that continues the list. */
+  readonly next: string | undefined
 }
 
-export const base64 = (bytes: Uint8Array): string => {
-  const parts: Array<string> = []
-  for (let at = 0; at < bytes.length; at += 8192) parts.push(String.fromCharCode(...bytes.subarray(at, at + 8192)))
-  return btoa(parts.join(""))
+export const fetchPage = async <R extends AdminRequest.Route>(route: R, input: AdminRequest.Input<R>, signal: AbortSignal): Promise<Page<R>> => {
+  const response = await open<R>(route, input, signal)
+  const next = response.headers.get("x-shoal-next")
+  return { items: await response.json(), next: next === null ? undefined : decodeURIComponent(next) }
 }
+
+export type LogLine = Endpoints.Line<"GET /system/logs">
+
+export const parseLog = (text: string): ReadonlyArray<LogLine> =>
+  text.split("\n").filter((line) => line !== "").map((line) => JSON.parse(line) as LogLine)

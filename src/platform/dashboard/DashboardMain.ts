@@ -1,184 +1,106 @@
-/** The dashboard's entry point: prompts for the token, then renders the cluster from `State`. `Polling` keeps that
- * state up to date.
+/** The dashboard's entry point: prompts for the token, then renders the view that the address names.
  *
  * The page is served without authentication, in an isolated origin. See `gateway/admin/Dashboard`. */
+import * as Address from "./Address.ts"
+import * as Banner from "./Banner.ts"
 import * as Checkup from "./Checkup.ts"
 import * as Client from "./Client.ts"
+import * as Cluster from "./Cluster.ts"
 import * as ClusterDiagram from "./ClusterDiagram.ts"
+import { link } from "./Controls.ts"
 import * as Deployment from "./Deployment.ts"
-import { type Child, type Element, h, remark, render } from "./Dom.ts"
-import * as FunctionPanel from "./FunctionPanel.ts"
+import { type Child, h, mount } from "./Dom.ts"
 import * as Functions from "./Functions.ts"
 import * as Jobs from "./Jobs.ts"
+import * as Keys from "./Keys.ts"
 import * as Kv from "./Kv.ts"
 import * as Log from "./Log.ts"
 import * as Nodes from "./Nodes.ts"
-import * as Polling from "./Polling.ts"
+import * as Panel from "./Panel.ts"
 import * as Projects from "./Projects.ts"
+import * as Question from "./Question.ts"
+import * as Resource from "./Resource.ts"
+import * as Schedules from "./Schedules.ts"
 import * as Scope from "./Scope.ts"
-import { changed, type Cluster, onChanged, state } from "./State.ts"
-import * as Text from "./Text.ts"
+import * as Session from "./Session.ts"
+import * as Timeline from "./Timeline.ts"
 import * as Toasts from "./Toasts.ts"
 import * as Upgrade from "./Upgrade.ts"
 import * as Workflows from "./Workflows.ts"
 
-/** The call rate, per second, at which the fish start to swim faster. */
-const busy = 5
-
-const unlock = (text: string): void => {
-  const token = text.trim().replace(/^token:?\s*/i, "")
-  if (token === "") return
-  Client.setToken(/^[\w-]{1,100}$/.test(token) ? token : "-")
-  state.phase = "opening"
-  changed()
-  void Polling.refresh()
-}
-
-/** Renders the login form. The input is not a password field, because browsers would save the token and autofill it
- * into pages served by functions. */
-const renderLogin = (): Element =>
-  h(
-    "form",
-    {
-      class: "lock",
-      autocomplete: "off",
-      on: {
-        submit: (event: SubmitEvent) => {
-          event.preventDefault()
-          const input = (event.currentTarget as HTMLFormElement).querySelector("input")
-          if (input === null) return
-          unlock(input.value)
-          input.value = ""
-        }
-      }
-    },
-    h("h1", {}, "Welcome to Shoal."),
-    h("p", {}, "Run ", h("code", {}, "shoal ui"), " in a terminal, and paste the token it prints, or an access token."),
-    h(
-      "div",
-      {},
-      h("input", {
-        class: "token",
-        type: "text",
-        name: "shoal-token",
-        "aria-label": "Token",
-        placeholder: "Token",
-        autocomplete: "off",
-        autocapitalize: "off",
-        spellcheck: "false",
-        autofocus: true
-      }),
-      h("button", { class: "primary" }, state.phase === "opening" ? "Opening …" : "Open")
-    ),
-    h("p", { class: "bad", role: "alert" }, state.refusal)
-  )
-
 /** Decorative fish for the login screen. */
-const welcome = ["master", "replica", "replica", "worker", "worker", "worker", "worker"].map((
+const welcome = (["master", "replica", "replica", "worker", "worker", "worker", "worker"] as const).map((
   role,
   at
-): ClusterDiagram.DiagramMember => ({
-  id: String(at),
-  role: role as "worker",
-  release: null,
-  status: "alive"
-}))
+): ClusterDiagram.DiagramMember => ({ id: String(at), role, release: null, status: "alive" }))
 
-const renderTotals = ({ ranking: { totals: { abandoned, errors, perSecond } } }: Cluster): Element => {
-  const stats = [
-    [perSecond < 10 ? perSecond.toFixed(1) : Text.amount(Math.round(perSecond)), "calls per second"],
-    [Text.amount(errors), `${errors === 1 ? "error" : "errors"} in 5 min`],
-    ...abandoned > 0 ? [[Text.amount(abandoned), "abandoned"]] : []
-  ]
-  return h(
-    "dl",
-    { class: "sums" },
-    ...stats.map(([value, name]) => h("div", {}, h("dt", {}, name), h("dd", {}, value)))
-  )
+/** Returns the view that replaces the lists, if the address names one. */
+const renderDetail = (): Child => {
+  const [execution, namespace] = [Address.get("execution"), Address.get("namespace")]
+  if (Address.path() === "/logs") return Log.page()
+  if (execution !== undefined) return Timeline.view(execution)
+  if (namespace !== undefined) return Keys.view(namespace)
+
+  const isKnown = Address.path() === "/" || Address.app() !== undefined
+  return !isKnown && h("p", { class: "trouble" }, "This address does not exist. ", link("Overview", "#/"))
 }
 
-const banner = (): ReadonlyArray<Child> => {
-  const { cluster, trouble } = state
-  if (cluster === undefined) return [renderLogin(), ClusterDiagram.view(welcome, false)]
-  const { members, status } = cluster
-  const health = trouble === undefined ? Text.health(members, state.checkup) : { isWell: false, text: "Disconnected." }
-  const [current] = status.reigns ?? []
-  const { partial, perSecond } = cluster.ranking.totals
-  return [
-    h(
-      "div",
-      { class: "words" },
-      h("div", { role: "status" }, h("h1", { class: health.isWell ? undefined : "ill" }, health.text)),
-      h(
-        "p",
-        {},
-        status.reign === null || status.reign.master === null
-          ? "There is currently no master. Calls are still served, but deploys are blocked."
-          : current === undefined
-          ? `${status.reign.master} is master.`
-          : `${Text.reign(current, Date.now())}.`
-      ),
-      trouble !== undefined &&
-        h("p", { class: "trouble", role: "alert" }, `${trouble} Showing the last known state while reconnecting.`),
-      status.functions > 0 && renderTotals(cluster),
-      status.functions > 0 && partial !== null && remark(`Partial figures: ${partial}.`)
-    ),
-    ClusterDiagram.view(members, perSecond >= busy, Upgrade.arriving(cluster))
+const renderLists = (cluster: Cluster.Cluster): ReadonlyArray<Child> => {
+  const scope = Scope.read(cluster)
+  return scope === undefined ? [] : [
+    Scope.view(cluster),
+    Functions.view(cluster),
+    Projects.view(cluster),
+    Workflows.view(scope),
+    Schedules.view(scope),
+    Jobs.view(scope),
+    Kv.view(cluster, scope)
   ]
+}
+
+const renderMain = (cluster: Cluster.Cluster, trouble: string | undefined): Child => {
+  const detail = renderDetail()
+  return h(
+    "main",
+    { class: trouble === undefined ? undefined : "stale" },
+    Checkup.view(cluster),
+    h("div", {}, detail, ...detail ? [] : renderLists(cluster)),
+    Nodes.view(cluster)
+  )
 }
 
 const view = (): ReadonlyArray<Child> => {
-  const { cluster, isDropping, phase, trouble } = state
-  const isOpen = phase === "open" && cluster !== undefined
+  const [loaded, resources] = Resource.track(() => Client.getToken() === "" ? undefined : Cluster.read())
+  Session.check(loaded !== undefined, resources.find(({ error }) => error !== undefined)?.error)
+  const cluster = Client.getToken() === "" ? undefined : loaded
+  const trouble = Panel.describeLag(resources)
   return [
     h(
       "header",
       { class: "top" },
       h("span", { class: "mark" }, ClusterDiagram.fish("master"), "shoal"),
-      isOpen &&
+      cluster &&
         h(
           "span",
           { class: trouble === undefined ? "live" : "live lost" },
           trouble === undefined ? `live from ${cluster.status.self}` : "disconnected"
         )
     ),
-    h(
-      "div",
-      { class: isOpen ? "water" : "water deep" },
-      ...isOpen ? banner() : [renderLogin(), ClusterDiagram.view(welcome, false)]
-    ),
-    isOpen && Upgrade.view(cluster),
-    isOpen &&
-    h(
-      "main",
-      { key: "main", class: trouble === undefined ? undefined : "stale" },
-      Checkup.view(),
-      h(
-        "div",
-        { key: "lists" },
-        Scope.view(cluster.status.functions),
-        Functions.view(cluster),
-        Projects.view(),
-        Workflows.view(),
-        Jobs.view(),
-        Kv.view()
-      ),
-      Nodes.view(cluster)
-    ),
+    cluster === undefined
+      ? h("div", { key: "locked", class: "water deep" }, Session.view(trouble), ClusterDiagram.view(welcome, false))
+      : h("div", { key: "open", class: "water" }, ...Banner.view(cluster, trouble)),
+    cluster && Upgrade.view(cluster),
+    cluster && renderMain(cluster, trouble),
     Toasts.view(),
-    isDropping && h("div", { class: "drop" }, h("strong", {}, "Drop to deploy"))
+    Question.view(),
+    Deployment.renderTarget(cluster && Scope.read(cluster))
   ]
 }
 
 const root = document.querySelector("#page")
 if (root !== null) {
-  onChanged(() => {
-    render(root, view())
-    FunctionPanel.afterRender()
-  })
+  Session.start()
+  Resource.start()
   Deployment.start()
-  Log.start()
-  FunctionPanel.start()
-  Polling.start()
-  changed()
+  mount(root, () => Log.frame(() => Resource.frame(view)))
 }

@@ -1,10 +1,11 @@
 /** Deploys dropped or selected files. Each file must be a self-contained module. Use `shoal deploy` for code that needs
  * bundling. */
+import * as Action from "./Action.ts"
+import * as Address from "./Address.ts"
 import * as Client from "./Client.ts"
-import { type Element, h } from "./Dom.ts"
-import * as Polling from "./Polling.ts"
-import * as Scope from "./Scope.ts"
-import { changed, state } from "./State.ts"
+import { changed, type Child, type Element, h } from "./Dom.ts"
+import type { Question } from "./Question.ts"
+import type { Scope } from "./Scope.ts"
 import * as Text from "./Text.ts"
 import * as Toasts from "./Toasts.ts"
 
@@ -15,15 +16,14 @@ export const example = `export default (request) => {
 `
 
 const maxBytes = 16 * 1024 * 1024
-/** The request timeout, which leaves the node enough time to run the startup check. */
-const timeoutMs = 60_000
 
-const texts = (value: unknown): ReadonlyArray<string> =>
-  Array.isArray(value) ? value.map(String).slice(-6).map(Text.sanitize) : typeof value === "string" ? [value] : []
+/** The scope of the latest render, which is undefined while the page is locked. */
+let shown: Scope | undefined
+let isDropping = false
 
 /** Says what a new version takes from a function that exists. Returns undefined if there is none. */
-const describeExisting = async (name: string): Promise<ReadonlyArray<string> | undefined> => {
-  const found = await Client.fetchJson("GET /system/functions/:name", { params: { name } }).catch((error: unknown) => {
+const askToReplace = async (name: string): Promise<Question | undefined> => {
+  const found = await Client.send("GET /system/functions/:name", { params: { name } }).catch((error: unknown) => {
     if (error instanceof Client.RequestError && error.answer["reason"] === "not-found") return undefined
     throw error
   })
@@ -32,59 +32,74 @@ const describeExisting = async (name: string): Promise<ReadonlyArray<string> | u
   const { domains = [], options, origins } = found
   const { package: packageName, remote = packageName } = origins?.source ?? {}
   const source = options?.project === undefined ? remote : `the project ${options.project.name}`
-  return [
+  const lines = [
     ...source === undefined ? [] : [`It was deployed from ${source}.`],
     ...domains.length === 0 ? [] : [`It serves ${domains.slice(0, 5).join(", ")}.`],
     "This file replaces its code, and gets its variables, secrets, settings and data."
-  ].map(Text.sanitize)
+  ]
+  return { title: `Replace ${name}?`, lines: lines.map(Text.sanitize), yes: "Replace" }
 }
 
-const send = async (file: string, code: Uint8Array): Promise<void> => {
-  const service = Text.functionName(file)
-  const bad = (title: string, ...lines: ReadonlyArray<string>) => Toasts.show({ kind: "bad", title, lines })
-  if (Scope.isPreview()) return void bad("A file can only be deployed to production", "Use shoal deploy for a preview.")
-  if (!/\.[cm]?[jt]s$/.test(file)) return void bad(`${file} is not a .js or .ts file`)
-  if (service === "") return void bad(`The file name ${file} must contain a letter or digit`)
-  if (code.length > maxBytes) return void bad(`${file} is larger than ${Text.size(maxBytes)}`)
-  let id: number | undefined
-  try {
-    const lines = await describeExisting(service)
-    const takeOver = lines !== undefined
-    if (takeOver && !await Toasts.ask({ title: `Replace ${service}?`, lines }, "Replace")) return
-
-    id = Toasts.show({ kind: "busy", title: `Starting ${service} …`, lines: [] })
-    const typescript = /\.[cm]?ts$/.test(file) || undefined
-    const { kept = [] } = await Client.fetchJson("POST /system/functions", {
-      signal: AbortSignal.timeout(timeoutMs),
-      payload: { service, bundle: Client.base64(code), typescript, isNameDerived: true, takeOver }
-    })
-    const notes = kept.length === 0 ? [] : [`Kept: ${kept.join(", ")}`]
-    const shown = Toasts.show({ kind: "good", title: `${service} is live`, lines: notes }, id)
-    setTimeout(() => Toasts.dismiss(shown), 6000)
-  } catch (error) {
-    const { answer = {}, message } = error as Partial<Client.RequestError> & Error
-    Toasts.show({ kind: "bad", title: message, lines: [...texts(answer["remedy"]), ...texts(answer["lines"])] }, id)
+const deploy = (file: File, label = "Deploy"): Action.Action => {
+  const service = Text.functionName(file.name)
+  let takeOver = false
+  return {
+    subject: `deploy ${service}`,
+    label,
+    title: `Deploy ${service}`,
+    question: async () => {
+      const question = await askToReplace(service)
+      takeOver = question !== undefined
+      return question
+    },
+    run: async () => {
+      const typescript = /\.[cm]?ts$/.test(file.name) || undefined
+      const payload = { service, bundle: (await file.bytes()).toBase64(), typescript, isNameDerived: true, takeOver }
+      const { kept = [] } = await Client.send("POST /system/functions", { payload })
+      const isElsewhere = !takeOver && shown?.current !== undefined
+      return {
+        title: `${service} is live`,
+        lines: [
+          ...kept.length === 0 ? [] : [`Kept: ${kept.join(", ")}`],
+          ...isElsewhere ? ["It belongs to no project, so it is listed under “No project”."] : []
+        ],
+        link: ["Open it", Address.of({ path: `/apps/${service}` })]
+      }
+    }
   }
-  await Polling.refresh()
 }
 
-export const deployExample = (): Promise<void> => send("hello.js", new TextEncoder().encode(example))
+const findObstacle = ({ name, size }: File): Toasts.Message | undefined => {
+  // The address may name a preview that has since been removed.
+  if (shown?.current?.preview !== undefined || Address.get("environment") !== undefined) {
+    return { title: "A file can only be deployed to production", lines: ["Use shoal deploy for a preview."] }
+  }
+  if (!/\.[cm]?[jt]s$/.test(name)) return { title: `${name} is not a .js or .ts file` }
+  if (Text.functionName(name) === "") return { title: `The file name ${name} must contain a letter or digit` }
+  return size > maxBytes ? { title: `${name} is larger than ${Text.size(maxBytes)}` } : undefined
+}
 
 const deployAll = async (files: Iterable<File>): Promise<void> => {
-  for (const file of files) await send(file.name, new Uint8Array(await file.arrayBuffer()))
+  for (const file of files) {
+    const obstacle = findObstacle(file)
+    if (obstacle === undefined) await Action.perform(deploy(file))
+    else Toasts.show("bad", obstacle)
+  }
 }
+
+export const renderExampleButton = (): Element =>
+  Action.button(deploy(new File([example], "hello.js"), "Deploy hello"), "primary")
 
 /** Makes the whole page a drop target. */
 export const start = (): void => {
   let leaving: ReturnType<typeof setTimeout> | undefined
-  const show = (isDropping: boolean) => {
+  const show = (isOver: boolean) => {
     clearTimeout(leaving)
-    if (state.isDropping === isDropping) return
-    state.isDropping = isDropping
+    isDropping = isOver
     changed()
   }
   document.addEventListener("dragover", (event) => {
-    if (event.dataTransfer?.types.includes("Files") !== true || state.phase !== "open") return
+    if (event.dataTransfer?.types.includes("Files") !== true || shown === undefined) return
     event.preventDefault()
     show(true)
   })
@@ -96,8 +111,13 @@ export const start = (): void => {
   document.addEventListener("drop", (event) => {
     event.preventDefault()
     show(false)
-    if (state.phase === "open") void deployAll([...event.dataTransfer?.files ?? []])
+    if (shown !== undefined) void deployAll([...event.dataTransfer?.files ?? []])
   })
+}
+
+export const renderTarget = (scope: Scope | undefined): Child => {
+  shown = scope
+  return isDropping && h("div", { class: "drop" }, h("strong", {}, "Drop to deploy"))
 }
 
 export const renderFilePicker = (): Element =>
@@ -109,11 +129,9 @@ export const renderFilePicker = (): Element =>
       type: "file",
       multiple: true,
       accept: ".js,.mjs,.cjs,.ts,.mts,.cts",
-      on: {
-        change: ({ target }: { readonly target: HTMLInputElement }) => {
-          void deployAll([...target.files ?? []])
-          target.value = ""
-        }
+      onChange: ({ target }: { readonly target: HTMLInputElement }) => {
+        void deployAll([...target.files ?? []])
+        target.value = ""
       }
     }),
     "Deploy a file"

@@ -1,13 +1,19 @@
 /** The function table, with the failing, slow and busy functions first. */
 import * as ActivityOrder from "../api/ActivityOrder.ts"
 import type * as Schemas from "../api/Schemas.ts"
+import * as Address from "./Address.ts"
+import type { Cluster } from "./Cluster.ts"
+import { link, offsetOf, offsetPager, search } from "./Controls.ts"
 import * as Deployment from "./Deployment.ts"
 import { type Child, type Element, h, remark, small } from "./Dom.ts"
 import * as FunctionPanel from "./FunctionPanel.ts"
-import * as Polling from "./Polling.ts"
-import { type Cluster, state } from "./State.ts"
+import * as Log from "./Log.ts"
+import * as Panel from "./Panel.ts"
+import * as Resource from "./Resource.ts"
+import * as Scope from "./Scope.ts"
 import * as Text from "./Text.ts"
 
+const pageSize = 50
 /** The search box and the sort order appear when there are more functions than this. */
 const searchThreshold = 12
 
@@ -63,16 +69,40 @@ const columns: ReadonlyArray<Column> = [
   { heading: "Warm on", kind: "minor", render: renderWarmNodes }
 ]
 
+const filterOf = (): string => Address.get("find")?.trim().toLowerCase() ?? ""
+
+const sortOf = (): ActivityOrder.Key => ActivityOrder.keys.find((key) => key === Address.get("sort")) ?? "health"
+
+/** Returns undefined until the scope is known. A search covers every project. */
+export const read = (cluster: Cluster): Resource.Resource<Schemas.Ranking> | undefined => {
+  const scope = Scope.read(cluster)
+  const filter = filterOf()
+  const query = { filter, sort: sortOf(), offset: offsetOf("functions"), limit: pageSize }
+  return scope &&
+    Resource.read("GET /system/activity", { query: { ...query, ...filter === "" && scope.query } }, { slot: "ranking" })
+}
+
+/** Brings a function that an address has opened into view. */
+const reveal = (row: HTMLElement | null): void => row?.scrollIntoView({ block: "nearest" })
+
 /** Renders a function's row, and its panel if it is open. The button's clicks bubble up to the row. */
-const renderFunction = (one: Item): Element => {
+const renderFunction = (one: Item, scope: Scope.Scope): Element => {
   const { health = "ok" } = one.activity ?? {}
-  const isOpen = state.chosen === one.name
+  const { name, tab = "call" } = Address.app() ?? {}
+  const isOpen = name === one.name
+  const isOwn = scope.has(one.name)
+  const owner = isOwn ? scope.address : { project: undefined, environment: undefined }
+  const path = isOpen ? "/" : `/apps/${one.name}/${tab}`
   return h(
     "tbody",
     { key: one.name, class: isOpen ? "open" : undefined },
     h(
       "tr",
-      { class: "row", on: { click: () => FunctionPanel.toggle(one.name) } },
+      {
+        class: "row",
+        ref: isOpen ? reveal : undefined,
+        onClick: () => Address.go(Address.changing({ ...owner, path, search: undefined, call: undefined }))
+      },
       h(
         "th",
         { scope: "row" },
@@ -80,6 +110,7 @@ const renderFunction = (one: Item): Element => {
           "button",
           { class: "function", type: "button", "aria-expanded": String(isOpen) },
           one.name,
+          !isOwn && small(` in ${one.options?.project?.name ?? "no project"}`),
           health !== "ok" && h("small", { class: `badge ${health}` }, ` ${health}`),
           one.movedOut && h("small", { class: "badge" }, " moved out"),
           one.rollout && small(` ${one.rollout.version.slice(0, 12)} has ${Text.share(one.rollout)}`)
@@ -87,11 +118,11 @@ const renderFunction = (one: Item): Element => {
       ),
       ...columns.map(({ kind, render }) => h("td", { class: kind }, render(one)))
     ),
-    isOpen && h("tr", {}, h("td", { colspan: `${columns.length + 1}` }, FunctionPanel.view(one)))
+    isOpen && h("tr", {}, h("td", { colSpan: columns.length + 1 }, FunctionPanel.view(one.name)))
   )
 }
 
-const headings = h(
+const renderHeadings = (): Element => h(
   "thead",
   {},
   h(
@@ -102,48 +133,14 @@ const headings = h(
   )
 )
 
-const find = h("input", {
-  class: "find",
-  type: "search",
-  placeholder: "Find by name",
-  "aria-label": "Find functions by name",
-  autocomplete: "off",
-  spellcheck: "false",
-  on: {
-    input: ({ target }: { readonly target: HTMLInputElement }) =>
-      Polling.select({ filter: target.value.trim().toLowerCase() })
-  }
-})
-
-const order = h("select", {
-  class: "order",
-  "aria-label": "Sort functions",
-  on: {
-    change: ({ target: { value } }: { readonly target: HTMLSelectElement }) =>
-      ActivityOrder.isKey(value) && Polling.select({ sort: value })
-  }
-}, ...ActivityOrder.keys.map((key) => h("option", { value: key, selected: key === state.query.sort }, `By ${key}`)))
-
-const renderPager = ({ functions, matching }: Schemas.Ranking): Child => {
-  const { offset } = state.query
-  const link = (label: string, to: number) =>
-    h(
-      "button",
-      { key: label, type: "button", class: "link", on: { click: () => Polling.select({ offset: to }) } },
-      label
-    )
-  return (offset > 0 || matching > Polling.pageSize) && h(
-    "nav",
-    { class: "pager", "aria-label": "Pages of functions" },
-    h(
-      "span",
-      { class: "quiet" },
-      `${Math.min(matching, offset + 1)} to ${Math.min(matching, offset + functions.length)} of ${matching}`
-    ),
-    offset > 0 && link("Previous", Math.max(0, offset - Polling.pageSize)),
-    offset + Polling.pageSize < matching && link("Next", offset + Polling.pageSize)
-  )
-}
+const renderOrder = (): Element =>
+  h("select", {
+    class: "order",
+    "aria-label": "Sort functions",
+    value: sortOf(),
+    onChange: ({ target }: { readonly target: HTMLSelectElement }) =>
+      Address.go(Address.changing({ sort: target.value, functions: undefined }))
+  }, ...ActivityOrder.keys.map((value) => h("option", { value }, `By ${value}`)))
 
 const empty = (): Element =>
   h(
@@ -156,37 +153,69 @@ const empty = (): Element =>
       " Drop a .js or .ts file anywhere on this page, or start with this example:"
     ),
     h("pre", {}, Deployment.example),
-    h(
-      "button",
-      { type: "button", class: "primary", on: { click: () => void Deployment.deployExample() } },
-      "Deploy hello"
-    )
+    Deployment.renderExampleButton()
   )
 
-export const view = ({ ranking, status }: Cluster): Element => {
-  const { described, history, query: { filter } } = state
-  const { functions } = ranking
-  // An address can name an app that is not on this page of the list.
-  const linked = described === undefined || functions.some(({ name }) => name === described.name)
-    ? []
-    : [{ ...described, ...history && { activity: history } }]
-  const shown = [...linked, ...functions].filter((each) => ActivityOrder.matches(each, filter))
-  return h(
-    "section",
-    { key: "functions", class: "functions", "aria-labelledby": "functions" },
-    h(
-      "header",
-      {},
-      h("h2", { id: "functions" }, "Functions ", status.functions > 0 && small("last 5 min")),
-      status.functions > searchThreshold && find,
-      status.functions > searchThreshold && order,
-      Deployment.renderFilePicker()
-    ),
-    status.functions === 0
-      ? empty()
-      : h("table", {}, headings, ...shown.map(renderFunction)),
-    status.functions > 0 && ranking.matching === 0 &&
-      remark(filter === "" ? "There are no functions here." : `No function's name contains “${filter}”.`),
-    renderPager(ranking)
-  )
+/** The order of the latest render, and the choices that it was for. */
+let held: { readonly key: string; readonly names: ReadonlyArray<string> } | undefined
+
+/** Keeps the rows in place while one is open, so that its form does not move under the pointer. */
+const holdOrder = (functions: ReadonlyArray<Item>, isSettled: boolean): ReadonlyArray<Item> => {
+  const key = JSON.stringify([filterOf(), sortOf(), offsetOf("functions")])
+  const names = held?.key === key && Address.app() !== undefined ? held.names : []
+  const place = ({ name }: Item): number => names.includes(name) ? names.indexOf(name) : names.length
+  const sorted = functions.toSorted((a, b) => place(a) - place(b))
+  if (isSettled) held = { key, names: sorted.map(({ name }) => name) }
+  return sorted
 }
+
+const renderList = (ranking: Resource.Resource<Schemas.Ranking>, scope: Scope.Scope): ReadonlyArray<Child> => {
+  if (ranking.value === undefined) return [Panel.placeholder(ranking)]
+  const { functions, matching } = ranking.value
+
+  // An address can name an app that is not on this page of the list.
+  const open = Address.app()?.name
+  const isLinked = open !== undefined && !functions.some(({ name }) => name === open)
+  const described = isLinked ? FunctionPanel.describe(open).value : undefined
+  const activity = described && FunctionPanel.readHistory(described.name).value
+  const linked = described === undefined ? [] : [{ ...described, ...activity && { activity } }]
+
+  const rows = [...linked, ...holdOrder(functions, !ranking.isReplaced)].map((each) => renderFunction(each, scope))
+  const filter = filterOf()
+  return [
+    h("table", {}, renderHeadings(), ...rows),
+    matching === 0 && !ranking.isReplaced &&
+    remark(filter === "" ? "There are no functions here." : `No function's name contains “${filter}”.`),
+    offsetPager("functions", matching, pageSize)
+  ]
+}
+
+const renderMissing = (name: string): Child => {
+  const { error } = FunctionPanel.describe(name)
+  const text = error?.status === 404 ? `The function ${name} does not exist.` : error?.message
+  return error !== undefined && error.status >= 400 && error.status < 500 &&
+    h("p", { class: "trouble", role: "alert" }, text)
+}
+
+export const view = (cluster: Cluster): Child =>
+  Panel.view({ label: "Functions", class: "functions" }, () => {
+    const [scope, ranking] = [Scope.read(cluster), read(cluster)]
+    if (scope === undefined || ranking === undefined) return []
+
+    const { functions: count } = cluster.status
+    const open = Address.app()?.name
+    const isSearchable = count > searchThreshold || scope.all.length > 0 || filterOf() !== ""
+    return [
+      h(
+        "header",
+        {},
+        h("h2", {}, "Functions ", count > 0 && small("last 5 min")),
+        isSearchable && search("Find by name", "find", "functions"),
+        count > searchThreshold && renderOrder(),
+        count > 0 && link("Logs", Log.addressOf(undefined)),
+        Deployment.renderFilePicker()
+      ),
+      open !== undefined && renderMissing(open),
+      ...count === 0 ? [empty()] : renderList(ranking, scope)
+    ]
+  })

@@ -1,8 +1,7 @@
 /** A function's problems, where its calls spend their time, and plots of its last hour with its deploys marked. */
 import type * as ActivitySchemas from "../api/ActivitySchemas.ts"
 import type * as Schemas from "../api/Schemas.ts"
-import * as Checkup from "./Checkup.ts"
-import { type Child, type Element, h } from "./Dom.ts"
+import { type Child, type Element, h, withCode } from "./Dom.ts"
 import * as Text from "./Text.ts"
 
 type Minute = ActivitySchemas.History["minutes"][number]
@@ -158,14 +157,14 @@ export const view = (history: ActivitySchemas.History | undefined, described: Sc
   const deploys = findDeploys(history, described)
   return h(
     "div",
-    { key: "history", class: "history" },
+    { class: "history" },
     ...problems.map(({ isWarning, remedy, text }) =>
       h(
         "p",
-        { class: "cause" },
+        {},
         h("strong", { class: isWarning ? "trouble" : "bad" }, Text.sentence(text)),
         " ",
-        ...Checkup.withCode(remedy)
+        ...withCode(remedy)
       )
     ),
     renderStatuses(history),

@@ -1,48 +1,55 @@
-/** The panel for schedules, job counts and recent jobs. It is hidden until the cluster has a schedule or a job. */
-import type { Route } from "../api/AdminRequest.ts"
+/** The panel for job counts and jobs. It is hidden until the cluster has a job. */
 import type { Job, Queue } from "../api/JobSchemas.ts"
-import type { Schedule } from "../api/ScheduleSchemas.ts"
+import * as Action from "./Action.ts"
+import * as Address from "./Address.ts"
 import * as Client from "./Client.ts"
-import { action, type Child, type Element, h, remark, small } from "./Dom.ts"
-import { type Filter, maxRows, refresh, state } from "./JobPolling.ts"
+import { cursorPager, offsetPager, pageOf, tabs } from "./Controls.ts"
+import { type Child, type Element, h, remark, small } from "./Dom.ts"
+import * as Log from "./Log.ts"
+import * as Panel from "./Panel.ts"
+import * as Resource from "./Resource.ts"
+import type { Scope } from "./Scope.ts"
 import { table } from "./Table.ts"
 import * as Text from "./Text.ts"
-import * as Toasts from "./Toasts.ts"
 
+const pageSize = 10
+const states = ["waiting", "running", "dead", "succeeded", "cancelled"] as const
 const colors: Partial<Record<Job["state"], string>> = { succeeded: "good", dead: "bad" }
 
-const post = async <R extends Route>(route: R, options: Client.Options<R>): Promise<void> => {
-  await Client.fetchJson(route, options).catch((error: unknown) =>
-    Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] })
-  )
-  await refresh()
-}
+export const renderState = (name: Job["state"] | null): Element =>
+  h("span", { class: colors[name ?? "waiting"] }, name ?? "")
 
-const command = <R extends Route>(label: string, route: R, options: Client.Options<R>): Element =>
-  action(label, () => void post(route, options))
+export const renderAge = (iso: string): Element =>
+  h("small", { title: iso }, `${Text.age(Date.now() - Date.parse(iso))} ago`)
 
-const stateOf = (name: Job["state"] | null): Element => h("span", { class: colors[name ?? "waiting"] }, name ?? "")
+/** Links an error to the logs of its call. */
+export const renderCause = (name: string, call: string, error: string): Element =>
+  h("a", { class: "bad cause", href: Log.addressOf(name, call), title: "Show the logs" }, Text.sanitize(error))
 
-const ago = (iso: string): Element => h("small", { title: iso }, `${Text.age(Date.now() - Date.parse(iso))} ago`)
+const retry = ({ function: name, id }: Job): Action.Action => ({
+  subject: `job ${id}`,
+  label: "Retry",
+  title: `Retry the job ${id}`,
+  run: async () => {
+    await Client.send("POST /system/jobs/:id/retry", { params: { id } })
+    return { title: `The job of ${name} runs again`, link: ["Follow its logs", Log.addressOf(name, id)] }
+  }
+})
 
-const scheduleRow = ({ cron, error, function: name, id, last, next: [next], runs, skipped, timezone }: Schedule) =>
-  [
-    `${name} ${id}`,
-    [name],
-    [h("code", {}, cron), small(timezone)],
-    [
-      next === undefined
-        ? h("span", { class: "bad" }, error)
-        : h("span", { title: next }, `in ${Text.age(Date.parse(next) - Date.now())}`)
-    ],
-    last === null ? ["–"] : [stateOf(last.state), ago(last.scheduledAt)],
-    [
-      Text.amount(runs),
-      skipped.missed > 0 && h("small", { class: "trouble" }, `${Text.amount(skipped.missed)} missed`),
-      skipped.overlap > 0 && h("small", { class: "trouble" }, `${Text.amount(skipped.overlap)} skipped for overlap`)
-    ],
-    [command("Run now", "POST /system/schedules/:name/run", { params: { name }, payload: { schedule: id } })]
-  ] as const
+const cancel = ({ function: name, id }: Job): Action.Action => ({
+  subject: `job ${id}`,
+  label: "Cancel",
+  title: `Cancel the job ${id}`,
+  question: () => ({
+    title: `Cancel this job of ${name}?`,
+    lines: [`${id} gets no further attempt. Work that it has already done stays done.`],
+    yes: "Cancel the job"
+  }),
+  run: async () => {
+    const { state } = await Client.send("POST /system/jobs/:id/cancel", { params: { id } })
+    return `The job of ${name} is ${state}`
+  }
+})
 
 const queueRow = ({ dead, function: name, lagMs, running, succeeded, waiting }: Queue) =>
   [
@@ -54,64 +61,47 @@ const queueRow = ({ dead, function: name, lagMs, running, succeeded, waiting }: 
     [h("span", { class: dead > 0 ? "bad" : undefined }, Text.amount(dead))]
   ] as const
 
-const jobRow = ({ attempts, createdAt, error, function: name, id, state }: Job) =>
-  [
+const jobRow = (job: Job) => {
+  const { attempts, createdAt, error, function: name, id, state } = job
+  const hasEnded = state === "dead" || state === "cancelled"
+  return [
     id,
     [
       name,
-      small(id),
-      error !== null && state !== "succeeded" && h("small", { class: "bad" }, Text.sanitize(error).slice(0, 200))
+      small(h("a", { href: Log.addressOf(name, id), title: "Show the logs" }, id)),
+      error !== null && state !== "succeeded" && renderCause(name, id, error)
     ],
-    [stateOf(state), ago(createdAt)],
+    [renderState(state), renderAge(createdAt)],
     [String(attempts)],
-    [
-      state === "dead" || state === "cancelled"
-        ? command("Retry", "POST /system/jobs/:id/retry", { params: { id } })
-        : state !== "succeeded" && command("Cancel", "POST /system/jobs/:id/cancel", { params: { id } })
-    ]
+    [state !== "succeeded" && Action.button(hasEnded ? retry(job) : cancel(job))]
   ] as const
-
-const tab = (filter: Filter): Element =>
-  h("button", {
-    type: "button",
-    role: "tab",
-    "aria-selected": String(state.filter === filter),
-    on: {
-      click: () => {
-        state.filter = filter
-        void refresh()
-      }
-    }
-  }, filter ?? "recent")
-
-const renderMore = (count: number, line: string): Child =>
-  count >= maxRows &&
-  remark(`Showing the first ${maxRows}. Run `, h("code", {}, line), " for more.")
-
-export const view = (): Child => {
-  const { error, jobs, queues, schedules } = state
-  const { open = [], succeeded = [] } = Object.groupBy(jobs, ({ state }) => state === "succeeded" ? state : "open")
-  const headings = ["Job", "State", "Attempts", ""]
-  return (schedules.length > 0 || queues.length > 0 || error !== undefined) && h(
-    "section",
-    { key: "jobs", class: "jobs", "aria-label": "Schedules and jobs" },
-    schedules.length > 0 && h("h2", {}, "Schedules"),
-    table(["Function", "Schedule", "Next run", "Last run", "Runs", ""], schedules.map(scheduleRow)),
-    renderMore(schedules.length, "shoal schedules"),
-    (queues.length > 0 || error !== undefined) && h("h2", {}, "Jobs"),
-    error !== undefined && h("p", { class: "trouble" }, error),
-    table(["Function", "Waiting", "Running", "Succeeded", "Dead"], queues.slice(0, maxRows).map(queueRow)),
-    renderMore(queues.length, "shoal jobs"),
-    queues.length > 0 &&
-      h("div", { class: "tabs", role: "tablist" }, ...([undefined, "waiting", "running", "dead"] as const).map(tab)),
-    table(headings, open.map(jobRow)),
-    succeeded.length > 0 &&
-      h(
-        "details",
-        { key: "succeeded" },
-        h("summary", {}, `Succeeded (${succeeded.length})`),
-        table(headings, succeeded.map(jobRow))
-      ),
-    jobs.length === 0 && queues.length > 0 && remark("No jobs to show.")
-  )
 }
+
+const renderJobs = (scope: Scope): ReadonlyArray<Child> => {
+  const selected = states.find((state) => state === Address.get("job-state"))
+  const query = { ...scope.query, state: selected && [selected], limit: pageSize, after: Address.get("jobs") }
+  const page = Resource.readPage("GET /system/jobs", { query })
+  return [
+    tabs({
+      label: "Jobs by state",
+      items: [[undefined, "recent"], ...states.map((state) => [state, state] as const)],
+      selected,
+      addressOf: (state) => Address.changing({ "job-state": state, jobs: undefined })
+    }),
+    page.value === undefined
+      ? Panel.placeholder(page)
+      : table(["Job", "State", "Attempts", ""], page.value.items.map(jobRow)) || remark("No jobs to show."),
+    cursorPager("jobs", page.value?.next)
+  ]
+}
+
+export const view = (scope: Scope): Child =>
+  Panel.view({ label: "Jobs", class: "jobs queues" }, () => {
+    const queues = Resource.read("GET /system/queues", {}).value?.filter((queue) => scope.has(queue.function)) ?? []
+    return queues.length === 0 ? [] : [
+      h("h2", {}, "Jobs"),
+      table(["Function", "Waiting", "Running", "Succeeded", "Dead"], pageOf("queues", queues).map(queueRow)),
+      offsetPager("queues", queues.length),
+      ...renderJobs(scope)
+    ]
+  })

@@ -1,104 +1,161 @@
-/** Streams a function's logs while the page is visible, and catches up when it becomes visible again.
+/** Streams the logs that are on the screen, and searches them by text and by call ID. The stream pauses while the page
+ * is hidden.
  *
- * Invariants: M5 (at most `maxLines` lines are kept). */
-import type * as Endpoints from "../api/Endpoints.ts"
+ * Invariants: M5 (there is one stream, which keeps at most `maxLines` lines). */
+import type * as AdminRequest from "../api/AdminRequest.ts"
+import * as Address from "./Address.ts"
 import * as Client from "./Client.ts"
-import { type Element, h, remark } from "./Dom.ts"
-import { changed } from "./State.ts"
+import { link, search } from "./Controls.ts"
+import { changed, type Child, type Element, h, remark } from "./Dom.ts"
+import * as Panel from "./Panel.ts"
+import * as Resource from "./Resource.ts"
 import * as Text from "./Text.ts"
 
-type Line = Endpoints.Line<"GET /system/logs">
+export type Line = Client.LogLine
+type Query = AdminRequest.Query<"GET /system/logs">
 
 const maxLines = 500
 const retryMs = 3000
+/** Lets the user finish typing, because each search reads the logs of every node. */
+const typingMs = 200
 
-let name: string | undefined
-let lines: ReadonlyArray<Line> = []
-let problem: string | undefined
-let reading: AbortController | undefined
-
-const appendLines = (text: string): void => {
-  const more = text.split("\n").filter((line) => line !== "").map((line) => JSON.parse(line) as Line)
-  if (more.length === 0) return
-  lines = [...lines, ...more].slice(-maxLines)
-  changed()
+interface Stream {
+  readonly key: string
+  readonly query: Query
+  readonly control: AbortController
+  /** Undefined until the node has responded. */
+  lines: ReadonlyArray<Line> | undefined
+  problem: string | undefined
 }
 
-const read = async (own: AbortController): Promise<void> => {
-  const response = await Client.open("GET /system/logs", {
-    query: { function: name ?? "", follow: true, tail: maxLines },
-    signal: own.signal
-  })
-  lines = []
-  problem = undefined
+let stream: Stream | undefined
+let isShown = false
+
+const read = async (own: Stream): Promise<void> => {
+  const query = { ...own.query, follow: true, tail: maxLines }
+  const response = await Client.open("GET /system/logs", { query }, own.control.signal)
+  own.lines = []
+  own.problem = undefined
   changed()
-  const decoder = new TextDecoder()
+
   let rest = ""
-  for await (const chunk of response.body ?? []) {
-    if (reading !== own) return
-    const text = rest + decoder.decode(chunk, { stream: true })
+  for await (const chunk of response.body?.pipeThrough(new TextDecoderStream()) ?? []) {
+    const text = rest + chunk
     const end = text.lastIndexOf("\n") + 1
     rest = text.slice(end)
-    appendLines(text.slice(0, end))
-  }
-}
-
-const begin = (): void => {
-  if (name === undefined || document.hidden) return
-  const own = reading = new AbortController()
-  const again = (error: unknown) => {
-    if (reading !== own) return
-    reading = undefined
-    const status = error instanceof Client.RequestError ? error.status : 0
-    problem = status === 404 ? "This function has no logs." : error instanceof Error ? error.message : undefined
+    own.lines = [...own.lines, ...Client.parseLog(text.slice(0, end))].slice(-maxLines)
     changed()
-    if (status !== 404) setTimeout(() => reading === undefined && begin(), retryMs)
   }
-  read(own).then(() => again(undefined), again)
 }
 
-const pause = (): void => {
-  reading?.abort()
-  reading = undefined
+const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms))
+
+const follow = async (own: Stream): Promise<void> => {
+  await sleep(typingMs)
+  while (!own.control.signal.aborted) {
+    const cause = await read(own).then(() => "The stream has ended.", (cause) => Client.toError(cause).message)
+    own.problem = `${Text.sentence(cause)} New lines are not shown.`
+    changed()
+    await sleep(retryMs)
+  }
 }
 
-export const follow = (of: string): void => {
+const stop = (): void => {
+  stream?.control.abort()
+  stream = undefined
+}
+
+const open = (query: Query): Stream => {
+  const key = JSON.stringify(query)
+  isShown = true
+  if (stream?.key === key) return stream
+
   stop()
-  name = of
-  begin()
+  stream = { key, query, control: new AbortController(), lines: undefined, problem: undefined }
+  void follow(stream)
+  document.addEventListener("visibilitychange", stop, { signal: stream.control.signal })
+  return stream
 }
 
-export const stop = (): void => {
-  pause()
-  name = problem = undefined
-  lines = []
+/** Runs a whole render, and ends the stream if it is no longer shown. */
+export const frame = <A>(render: () => A): A => {
+  isShown = false
+  const result = render()
+  if (!isShown) stop()
+  return result
 }
 
-export const start = (): void =>
-  document.addEventListener("visibilitychange", () => document.hidden ? pause() : reading === undefined && begin())
+/** Polls a function's latest lines, and returns the newest first. */
+export const latest = (query: Query): Resource.Resource<ReadonlyArray<Line>> =>
+  Resource.poll(`logs ${JSON.stringify(query)}`, async (signal) => {
+    const response = await Client.open("GET /system/logs", { query }, signal)
+    return Client.parseLog(await response.text()).toReversed()
+  }, { timeoutMs: 10_000 })
 
-const renderLine = (line: Line): Element =>
+/** The address of the logs of one call, or of one function. */
+export const addressOf = (name: string | undefined, call?: string): string =>
+  Address.of({
+    path: "/logs",
+    project: Address.get("project"),
+    environment: Address.get("environment"),
+    function: name,
+    call
+  })
+
+const describe = (line: Line): string => {
+  if (line.event === "lost") return `${line.lines} log lines dropped`
+  if (line.event === "node") return `${line.node}: ${line.problem}`
+  const fields = Object.entries(line.fields ?? {}).map(([name, value]) => ` ${name}=${value}`)
+  return Text.sanitize(line.text + fields.join(""))
+}
+
+const renderLine = (line: Line, query: Query): Element =>
   h(
     "li",
     { class: line.event === "line" ? line.level : "note" },
-    h("time", { datetime: line.at, title: `${line.at} on ${line.node}` }, new Date(line.at).toTimeString().slice(0, 8)),
-    line.event === "line"
-      ? Text.sanitize(line.text)
-      : line.event === "lost"
-      ? `${line.lines} log lines dropped`
-      : `${line.node}: ${line.problem}`
+    h("time", { dateTime: line.at, title: `${line.at} on ${line.node}` }, Text.moment(Date.parse(line.at), Date.now())),
+    line.event === "line" && query.function === undefined && line.function !== null && h("b", {}, `${line.function} `),
+    describe(line),
+    line.event === "line" && line.callId !== null && query.call === undefined &&
+      h("a", { href: addressOf(line.function ?? undefined, line.callId), title: line.callId }, "call")
   )
 
-/** Takes the newest line first, because the list is drawn from the bottom. */
-export const renderLines = (newest: ReadonlyArray<Line>): Element =>
-  h("ol", { tabindex: "0", role: "log", "aria-label": "Log" }, ...newest.map(renderLine))
+const renderLines = ({ lines, query }: Stream): Child => {
+  if (lines === undefined) return remark("Loading …")
+  if (lines.length > 0) {
+    // The list is drawn from the bottom, so that it follows new lines until the user scrolls.
+    const items = lines.toReversed().map((line) => renderLine(line, query))
+    return h("ol", { tabIndex: 0, role: "log", "aria-label": "Log" }, ...items)
+  }
+  if (query.call !== undefined) return remark("No line matches. The call logged nothing, or its lines have expired.")
+  return remark(query.search === undefined ? "No logs yet. New lines will appear here." : "No line has that text.")
+}
 
-export const view = (): Element =>
-  h(
+/** Without a name, it shows the logs of all functions and nodes. */
+export const view = (name: string | undefined): Element => {
+  const query = { function: name, search: Address.get("search"), call: Address.get("call")?.trim() || undefined }
+  const shown = open(query)
+  return h(
     "div",
     { class: "log" },
-    problem !== undefined && h("p", { class: "bad" }, problem),
-    lines.length === 0
-      ? remark("No logs yet. New lines will appear here.")
-      : renderLines(lines.toReversed())
+    h("div", { class: "filters" }, search("Search the text", "search"), search("Call ID", "call")),
+    shown.problem !== undefined && h("p", { class: "trouble", role: "status" }, shown.problem),
+    (shown.lines !== undefined || shown.problem === undefined) && renderLines(shown),
+    shown.lines?.length === maxLines && remark(`These are the last ${maxLines} lines. Search to find earlier ones.`)
   )
+}
+
+export const page = (): Child => {
+  const name = Address.get("function")
+  const home = Address.of({ path: "/", project: Address.get("project"), environment: Address.get("environment") })
+  return Panel.view({ key: `logs ${name}`, label: "Logs", class: "detail" }, () => [
+    h(
+      "header",
+      {},
+      h("h2", {}, name === undefined ? "Logs" : `Logs of ${name}`),
+      name !== undefined && link("Open the function", Address.of({ path: `/apps/${encodeURIComponent(name)}` })),
+      link("Overview", home)
+    ),
+    view(name)
+  ])
+}

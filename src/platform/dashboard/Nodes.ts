@@ -1,35 +1,26 @@
 /** The node table and the history of master changes. */
 import type * as Schemas from "../api/Schemas.ts"
+import * as Action from "./Action.ts"
 import * as Client from "./Client.ts"
+import type { Cluster } from "./Cluster.ts"
 import { type Element, h, small } from "./Dom.ts"
-import * as Polling from "./Polling.ts"
-import type { Cluster } from "./State.ts"
 import { head } from "./Table.ts"
 import * as Text from "./Text.ts"
-import * as Toasts from "./Toasts.ts"
 
 /** Membership only: a node that is alive may still fail a check. */
 const states = { alive: "alive", suspect: "not responding", dead: "failed", left: "left" }
 const order = (a: Schemas.Member, b: Schemas.Member): number => a.id.localeCompare(b.id, "en", { numeric: true })
 
-const forget = async (name: string): Promise<void> => {
-  try {
-    await Client.fetchJson("POST /system/forget", { payload: { name } })
-  } catch (error) {
-    Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] })
-  }
-  await Polling.refresh()
-}
-
-/** Renders the Forget button. A forgotten member can still rejoin. */
-const renderForgetButton = (id: string): Element =>
-  h("button", {
-    type: "button",
-    class: "link",
-    title: "Mark this failed node as permanently gone",
-    "aria-label": `Forget ${id}`,
-    on: { click: () => void forget(id) }
-  }, "Forget")
+const forget = (name: string): Action.Action => ({
+  subject: `node ${name}`,
+  label: "Forget",
+  title: `Forget ${name}`,
+  question: () => ({
+    title: `Forget ${name}?`,
+    lines: ["Do this only if the node is gone for good. The cluster stops waiting for any data that only it has."]
+  }),
+  run: () => Client.send("POST /system/forget", { payload: { name } }).then(() => `Forgot ${name}`)
+})
 
 const row = (member: Schemas.Member, self: string, now: number): Element => {
   const { id, release, role, startedAt, status } = member
@@ -44,7 +35,7 @@ const row = (member: Schemas.Member, self: string, now: number): Element => {
     h(
       "td",
       { class: "number" },
-      isActive ? Text.age(now - startedAt) : status === "dead" ? renderForgetButton(id) : "–"
+      isActive ? Text.age(now - startedAt) : status === "dead" ? Action.button(forget(id)) : "–"
     )
   )
 }

@@ -1,42 +1,50 @@
 /** The summary above an app's tabs: how it runs, its processes, domains and volumes, and its latest failures. */
-import type * as Endpoints from "../api/Endpoints.ts"
 import type * as Schemas from "../api/Schemas.ts"
 import type { Progress } from "../api/TaskSchemas.ts"
 import type { Volume } from "../api/VolumeSchemas.ts"
+import * as Action from "./Action.ts"
 import * as Client from "./Client.ts"
+import { link } from "./Controls.ts"
 import { type Child, type Element, h, small } from "./Dom.ts"
-import * as Polling from "./Polling.ts"
-import { state } from "./State.ts"
+import * as Log from "./Log.ts"
+import * as Resource from "./Resource.ts"
 import * as Text from "./Text.ts"
-import * as Toasts from "./Toasts.ts"
+
+const maxFailures = 5
+/** An unresponsive node delays the lists that every node contributes to. */
+const timeoutMs = 10_000
+const restartTimeoutMs = 30 * 60_000
 
 /** A slow restart streams its progress, and reports its outcome on the last line. */
-const restart = async (name: string): Promise<void> => {
-  const id = Toasts.show({ kind: "busy", title: `Restarting ${name} …`, lines: [] })
-  try {
-    const response = await Client.open("POST /system/functions/:name/restart", { params: { name } })
+const restart = (name: string): Action.Action => ({
+  subject: `function ${name}`,
+  label: "Restart",
+  title: `Restart ${name}`,
+  run: async () => {
+    const signal = AbortSignal.timeout(restartTimeoutMs)
+    const response = await Client.open("POST /system/functions/:name/restart", { params: { name } }, signal)
     const text = await response.text()
     if (response.headers.get("content-type")?.includes("ndjson") === true) {
       const last = JSON.parse(text.trim().split("\n").at(-1) || "{}") as Progress
-      if (last.event !== "result") throw new Error("The connection was lost during the restart.")
-      if (last.status !== 200) throw new Error((last.body as { readonly message?: string }).message)
+      if (last.event !== "result") throw new Client.RequestError(0, "The connection was lost during the restart.")
+      if (last.status !== 200) throw new Client.RequestError(last.status, String(Object(last.body).message))
     }
-    Toasts.show({ kind: "good", title: `Restarted ${name}`, lines: [] }, id)
-    setTimeout(() => Toasts.dismiss(id), 6000)
-  } catch (error) {
-    Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] }, id)
+    return `Restarted ${name}`
   }
-}
+})
 
-const resume = async (name: string): Promise<void> => {
-  await Client.fetchJson("POST /system/functions/:name/start", { params: { name } })
-    .catch((error) => Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] }))
-  await Polling.refresh()
-}
+const start = (name: string): Action.Action => ({
+  subject: `function ${name}`,
+  label: "Start",
+  title: `Start ${name}`,
+  run: () => Client.send("POST /system/functions/:name/start", { params: { name } }).then(() => `Started ${name}`)
+})
 
 const renderDomain = (domain: string): Element => {
+  // Without HTTPS, or with a limited token, domains are shown without their certificates.
+  const [certificates] = Resource.track(() => Resource.read("GET /system/certificates", {}).value)
   const [host = ""] = domain.split("/")
-  const certificate = state.details?.certificates.find((each) =>
+  const certificate = certificates?.find((each) =>
     [host, host.replace(/^[^.]+/, "*")].includes(each.host)
   )
   const expiresAt = certificate?.expiresAt ?? null
@@ -75,46 +83,51 @@ const renderVolume = ({ attached, isAvailable, node, paths, snapshots: [newest] 
     )
   )
 
-const renderFailure = (line: Endpoints.Line<"GET /system/logs">): Child => {
+const renderLogs = ({ callId, function: name }: Extract<Log.Line, { event: "line" }>): Child =>
+  callId !== null && small(" ", link("Logs", Log.addressOf(name ?? undefined, callId)))
+
+const renderFailure = (line: Log.Line): Child => {
   if (line.event === "lost") return undefined
   if (line.event !== "line") return h("li", { class: "quiet" }, `${line.node}: ${line.problem}`)
-  const { at, node, request } = line
+  const { at, callId, node, request } = line
   return request && h(
     "li",
-    {},
+    { key: callId },
     h("b", { class: "bad" }, String(request.status)),
     Text.sanitize(` ${request.method} ${request.path}`),
-    small(` ${request.reason ?? ""} at ${Text.moment(Date.parse(at), Date.now())} on ${node}`)
+    small(` ${request.reason ?? ""} at ${Text.moment(Date.parse(at), Date.now())} on ${node}`),
+    renderLogs(line)
   )
 }
 
-const renderError = (line: Endpoints.Line<"GET /system/logs">): Child =>
+const renderError = (line: Log.Line): Child =>
   line.event === "line" && h(
     "li",
     {},
-    Text.sanitize(String(line.fields?.["cause"] ?? line.text)).split("\n")[0]?.slice(0, 300),
-    small(` at ${Text.moment(Date.parse(line.at), Date.now())} on ${line.node}`)
+    Text.sanitize(line.fields?.["cause"] ?? line.text).split("\n")[0]?.slice(0, 300),
+    small(` at ${Text.moment(Date.parse(line.at), Date.now())} on ${line.node}`),
+    renderLogs(line)
   )
-
-const renderList = <A>(list: ReadonlyArray<A> | string = [], render: (item: A) => Child): ReadonlyArray<Child> =>
-  typeof list === "string" ? [h("li", { class: "quiet" }, `unknown: ${list}`)] : list.map(render)
 
 const fact = (name: string, ...items: ReadonlyArray<Child>): Child =>
   items.some(Boolean) && h("div", { key: name }, h("dt", {}, name), h("dd", {}, h("ul", {}, ...items)))
 
 export const view = (
-  { domains = [], limits, movedOut = [], name, options = {}, stopped = false, warm }: Schemas.Listed
+  { domains = [], limits, movedOut = [], name, options = {}, processes = [], stopped = false, warm }: Schemas.Described
 ): Element => {
+  const { value: volumes = [] } = Resource.read("GET /system/volumes", {}, { timeoutMs })
+  const { value: errors = [] } = Log.latest({ function: name, level: "error", since: "1h", tail: 1 })
+  const { value: failures = [] } = Log.latest({ function: name, status: "5xx", tail: maxFailures })
+
   const runtime = options.static ? "static site" : `${options.runtime ?? "handler"}, ${limits.memoryMb} MB`
   const health = stopped
     ? "stopped; visitors see the maintenance page"
     : warm.length === 0
     ? "no running instance"
     : `${options.health === undefined ? "running" : `passes ${options.health}`} on ${warm.toSorted().join(", ")}`
-  const [label, action] = stopped ? ["Start", resume] : ["Restart", restart]
   return h(
     "div",
-    { key: "overview", class: "overview" },
+    { class: "overview" },
     h(
       "dl",
       {},
@@ -126,13 +139,12 @@ export const view = (
           ...movedOut.map(({ detail, node }) => h("li", {}, `moved out on ${node}, because ${detail}`))
         ),
       (stopped || (!options.static && options.web !== false)) && fact("Health", h("li", {}, health)),
-      fact("Processes", ...(state.described?.processes ?? []).map(renderProcess)),
+      fact("Processes", ...processes.map(renderProcess)),
       fact("Domains", ...domains.map(renderDomain)),
-      fact("Volumes", ...renderList(state.details?.volumes, renderVolume)),
-      fact("Last error", ...renderList(state.details?.errors, renderError)),
-      fact("Failures", ...renderList(state.details?.failures, renderFailure))
+      fact("Volumes", ...volumes.filter((volume) => volume.name === name).map(renderVolume)),
+      fact("Last error", ...errors.map(renderError)),
+      fact("Failures", ...failures.map(renderFailure))
     ),
-    (stopped || !options.static) &&
-      h("button", { type: "button", class: "choose", on: { click: () => void action(name) } }, label)
+    (stopped || !options.static) && Action.button(stopped ? start(name) : restart(name), "choose")
   )
 }

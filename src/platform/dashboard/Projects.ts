@@ -1,154 +1,111 @@
-/** The panel that lists the chosen project's latest revisions, and rolls it back after a dry run. */
+/** The panel that lists the chosen project's revisions, and rolls it back after a dry run. */
 import type { Change, Listed, Outcome, Revision } from "../api/ProjectSchemas.ts"
-import { withCode } from "./Checkup.ts"
+import * as Action from "./Action.ts"
 import * as Client from "./Client.ts"
-import { action, type Child, type Element, h, remark, small } from "./Dom.ts"
-import * as Polling from "./Polling.ts"
+import type { Cluster } from "./Cluster.ts"
+import { offsetOf, offsetPager } from "./Controls.ts"
+import { type Child, h, remark, small } from "./Dom.ts"
+import * as Panel from "./Panel.ts"
+import type { Question } from "./Question.ts"
 import * as Scope from "./Scope.ts"
-import { changed } from "./State.ts"
 import { table } from "./Table.ts"
 import * as Text from "./Text.ts"
-import * as Toasts from "./Toasts.ts"
 
-const maxRevisions = 10
+const pageSize = 10
 const maxChanges = 50
 /** A rollback starts each function before it goes live. */
 const timeoutMs = 600_000
 
-type Owner = Pick<Listed, "preview" | "project">
+const describeChange = ({ differences = [], name, status }: Change): string =>
+  `${name}: ${status}${differences.length > 0 ? ` (${differences.join(", ")})` : ""}`
 
-interface Plan extends Owner {
-  /** Without it, the rollback undoes the latest deploy. */
-  readonly revision: number | undefined
-  /** A string is the reason why the dry run failed. */
-  outcome?: Outcome | string
-  isOutdated?: boolean
-  isRunning?: boolean
-}
-
-let plan: Plan | undefined
-
-const send = ({ outcome, preview, project: name, revision }: Plan, dryRun: boolean): Promise<Outcome> =>
-  Client.fetchJson("POST /system/projects/:name/rollback", {
-    params: { name },
-    payload: {
-      preview,
-      revision,
-      dryRun,
-      ifTarget: !dryRun && typeof outcome === "object" ? outcome.revision : undefined
-    },
-    signal: AbortSignal.timeout(timeoutMs)
-  })
-
-const open = async ({ preview, project }: Owner, revision?: number): Promise<void> => {
-  const own: Plan = { project, ...preview !== undefined && { preview }, revision }
-  plan = own
-  changed()
-  own.outcome = await send(own, true).catch(Client.messageOf)
-  changed()
-}
-
-const close = (): void => {
-  plan = undefined
-  changed()
-}
-
-const effectOf = (outcome: Plan["outcome"]): string =>
-  JSON.stringify(typeof outcome === "object" ? [outcome.revision, outcome.functions] : null)
-
-/** The plan may have been open for a while, so it must still be what the rollback would do. */
-const confirm = async (own: Plan): Promise<void> => {
-  const shown = own.outcome
-  own.isRunning = true
-  changed()
-  try {
-    own.outcome = await send(own, true)
-    own.isOutdated = effectOf(own.outcome) !== effectOf(shown)
-    if (!own.isOutdated) {
-      const { revision, warnings } = await send(own, false)
-      const id = Toasts.show({ kind: "good", title: `${own.project} is at revision ${revision}`, lines: warnings })
-      setTimeout(() => Toasts.dismiss(id), 6000 * (1 + warnings.length))
-      if (plan === own) plan = undefined
-    }
-  } catch (error) {
-    own.outcome = Client.messageOf(error)
-  }
-  own.isRunning = false
-  Scope.invalidate()
-  await Polling.refresh()
-  changed()
-}
-
-const changeRow = ({ differences = [], name, status }: Change) =>
-  [name, [name], [status, small(differences.join(", "))]] as const
-
-const describe = ({ commit, functions, revision, warnings }: Outcome): ReadonlyArray<Child> => {
+const describePlan = ({ commit, functions, project, revision, warnings }: Outcome): Question => {
   const changes = functions.filter(({ status }) => status !== "unchanged")
-  return [
-    h("p", {}, h("strong", {}, `This returns to revision ${revision}.`), small(commit)),
-    table(["Function", "Change"], changes.slice(0, maxChanges).map(changeRow)),
-    changes.length > maxChanges && remark(`And ${changes.length - maxChanges} more.`),
-    remark(changes.length === 0 ? "No function changes." : "The other functions stay as they are."),
-    ...warnings.map((text) => h("p", { class: "trouble" }, ...withCode(Text.sentence(text.replace(/\.$/, "")))))
+  return {
+    title: `Return ${project} to revision ${revision}?`,
+    lines: [
+      ...commit === undefined ? [] : [commit],
+      ...changes.slice(0, maxChanges).map(describeChange),
+      ...changes.length > maxChanges ? [`And ${changes.length - maxChanges} more.`] : [],
+      changes.length === 0 ? "No function changes." : "The other functions stay as they are.",
+      ...warnings.map(Text.sentence)
+    ],
+    yes: "Confirm rollback"
+  }
+}
+
+const effectOf = (outcome: Outcome | undefined): string => JSON.stringify([outcome?.revision, outcome?.functions])
+
+/** Without a revision, the rollback undoes the latest deploy. */
+const rollBack = ({ preview, project: name }: Listed, label: string, revision?: number): Action.Action => {
+  const send = (more: { readonly dryRun: true } | { readonly ifTarget: number | undefined }): Promise<Outcome> =>
+    Client.fetchJson("POST /system/projects/:name/rollback", {
+      params: { name },
+      payload: { preview, revision, ...more }
+    }, AbortSignal.timeout(timeoutMs))
+  let shown: Outcome | undefined
+  return {
+    subject: `project ${name} ${preview}`,
+    label,
+    title: `Roll ${name} back`,
+    question: async () => {
+      shown = await send({ dryRun: true })
+      return describePlan(shown)
+    },
+    run: async () => {
+      // The plan may have been open for a while.
+      if (effectOf(await send({ dryRun: true })) !== effectOf(shown)) {
+        throw new Client.RequestError(409, "The project has changed, so nothing was rolled back. Check a new plan.")
+      }
+      const { revision, warnings } = await send({ ifTarget: shown?.revision })
+      return { title: `${name} is at revision ${revision}`, lines: warnings }
+    }
+  }
+}
+
+const describeState = ({ differing = [], revision: live, undone = [] }: Listed, revision: Revision) => {
+  if (revision.state !== "complete") return [revision.state]
+  if (revision.number !== live) return [undone.includes(revision) ? "rolled back" : "superseded"]
+  return differing.length === 0 ? ["live"] : [
+    h("span", { class: "trouble" }, "changed since"),
+    small(`${Text.formatList(differing)} ${differing.length === 1 ? "differs" : "differ"}`)
   ]
 }
 
-const renderPlan = (own: Plan): Element => {
-  const { isOutdated, isRunning, outcome } = own
-  return h(
-    "div",
-    { key: "plan", class: "plan", role: "group", "aria-label": "Dry run of the rollback" },
-    isOutdated === true && h("p", { class: "trouble", role: "alert" }, "The project has changed. Check the new plan."),
-    ...typeof outcome === "object"
-      ? describe(outcome)
-      : [h("p", { class: outcome === undefined ? "quiet" : "bad" }, ...withCode(outcome ?? "Planning …"))],
-    h(
-      "div",
-      { key: "actions", class: "pager" },
-      typeof outcome === "object" && h(
-        "button",
-        { type: "button", class: "primary", disabled: isRunning, on: { click: () => void confirm(own) } },
-        isRunning === true ? "Rolling back …" : "Confirm rollback"
-      ),
-      isRunning !== true && action("Close", close)
-    )
-  )
+const revisionRow = (shown: Listed, revision: Revision) => {
+  const { at, commit, isManual, number, state } = revision
+  const isRestorable = state === "complete" && (number !== shown.revision || shown.differing !== undefined)
+  return [
+    `${number} ${state}`,
+    [`${shown.project} ${number}`, small(isManual === true ? "changes to single functions" : commit)],
+    describeState(shown, revision),
+    [Text.moment(Date.parse(at), Date.now())],
+    [isRestorable && Action.button(rollBack(shown, `Restore ${number}`, number))]
+  ] as const
 }
 
-const revisionRow = ({ revision: live, ...owner }: Listed, { at, commit, isManual, number, state }: Revision) =>
-  [
-    `${number} ${state}`,
-    [`${owner.project} ${number}`, small(isManual === true ? "changes to single functions" : commit)],
-    [state !== "complete" ? state : number === live ? "live" : ""],
-    [Text.moment(Date.parse(at), Date.now())],
-    [state === "complete" && number !== live && action(`Restore ${number}`, () => void open(owner, number))]
-  ] as const
-
 const renderRevisions = (shown: Listed): ReadonlyArray<Child> => {
-  const { preview, project, revision, revisions, undone = [] } = shown
-  const latest = [...revisions, ...undone].sort((a, b) => b.number - a.number)
-    .filter(({ number }, at) => at < maxRevisions || number === revision)
+  const { revisions, undone = [] } = shown
+  const all = [...revisions, ...undone].sort((a, b) => b.number - a.number)
+  const page = all.slice(offsetOf("revisions"), offsetOf("revisions") + pageSize)
   return [
     h(
       "header",
       {},
       h("h2", {}, "Revisions"),
-      revisions.length > 1 && action("Undo the latest deploy", () => void open(shown))
+      revisions.length > 1 && Action.button(rollBack(shown, "Undo the latest deploy"))
     ),
-    plan?.project === project && plan.preview === preview && renderPlan(plan),
-    table(["Revision", "State", "Time", ""], latest.map((each) => revisionRow(shown, each)))
+    table(["Revision", "State", "Time", ""], page.map((each) => revisionRow(shown, each))),
+    offsetPager("revisions", all.length, pageSize)
   ]
 }
 
-export const view = (): Child => {
-  const shown = Scope.current()
-  const { error } = Scope.state
-  return shown !== undefined && h(
-    "section",
-    { key: "projects", class: "jobs revisions", "aria-label": "Projects" },
-    ...shown.revision === undefined ? [] : renderRevisions(shown),
-    shown.expiresAt !== undefined &&
-      remark(`This preview expires in ${Text.age(Date.parse(shown.expiresAt) - Date.now())}.`),
-    error !== undefined && h("p", { class: "bad" }, error)
-  )
-}
+export const view = (cluster: Cluster): Child =>
+  Panel.view({ label: "Revisions", class: "jobs revisions" }, () => {
+    const shown = Scope.read(cluster)?.current
+    return [
+      ...shown?.revision === undefined ? [] : renderRevisions(shown),
+      shown?.expiresAt !== undefined &&
+      remark(`This preview expires in ${Text.age(Date.parse(shown.expiresAt) - Date.now())}.`)
+    ]
+  })

@@ -2,137 +2,120 @@
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import type { Listed } from "../api/ProjectSchemas.ts"
 import * as Address from "./Address.ts"
-import * as Client from "./Client.ts"
+import type { Cluster } from "./Cluster.ts"
 import { type Child, type Element, h } from "./Dom.ts"
-import { state as page } from "./State.ts"
+import * as Panel from "./Panel.ts"
+import * as Resource from "./Resource.ts"
 
 /** Stands for the functions that belong to no project. No project has this name. */
 const none = "-"
-const intervalMs = 10_000
 
-export const state = {
+export interface Scope {
   /** Each project's production, and each of its previews. */
-  all: [] as ReadonlyArray<Listed>,
-  error: undefined as string | undefined
-}
-
-let owners = new Map<string, Listed>()
-let last: { readonly at: number; readonly functions: number } | undefined
-
-/** Loads the projects if they are due, or if the cluster has another number of functions. */
-export const refresh = async (functions: number): Promise<void> => {
-  if (last?.functions === functions && performance.now() < last.at + intervalMs) return
-  last = { at: performance.now(), functions }
-  try {
-    state.all = await Client.fetchJson("GET /system/projects", {})
-    owners = new Map(state.all.flatMap((each) => each.functions.map((name) => [name, each] as const)))
-    state.error = undefined
-  } catch (cause) {
-    state.error = Client.messageOf(cause)
-  }
-}
-
-export const invalidate = (): void => {
-  last = undefined
+  readonly all: ReadonlyArray<Listed>
+  /** Undefined for the functions without a project. */
+  readonly current: Listed | undefined
+  /** The parameters that select the same functions in the admin API. */
+  readonly query: { readonly project?: string; readonly preview?: string | undefined }
+  /** The parameters of an address that keeps this choice. */
+  readonly address: Address.Change
+  /** Whether a function or a namespace is shown. One that no function owns goes by its name. */
+  readonly has: (name: string) => boolean
 }
 
 /** Production comes first, then the lasting environments, and then the previews. */
 const rankOf = ({ isEnvironment, preview }: Listed): number =>
   preview === undefined ? 0 : isEnvironment === true ? 1 : 2
 
-const environmentsOf = (name: string | undefined): ReadonlyArray<Listed> =>
-  state.all.filter(({ project }) => project === name).toSorted((a, b) =>
+const environmentsOf = (all: ReadonlyArray<Listed>, name: string | undefined): ReadonlyArray<Listed> =>
+  all.filter(({ project }) => project === name).toSorted((a, b) =>
     rankOf(a) - rankOf(b) || (a.preview ?? "").localeCompare(b.preview ?? "", "en", { numeric: true })
   )
 
-/** Returns undefined for the functions without a project. The address of an app needs no project, because it has one. */
-export const current = (): Listed | undefined => {
+/** The address of an app needs no project, because it has one. */
+const choose = (all: ReadonlyArray<Listed>, owners: ReadonlyMap<string, Listed>): Listed | undefined => {
   const name = Address.get("project")
-  if (page.chosen !== undefined && (name === undefined || owners.has(page.chosen))) return owners.get(page.chosen)
+  const app = Address.app()?.name
+  if (app !== undefined && (name === undefined || owners.has(app))) return owners.get(app)
   if (name === none) return undefined
 
-  const named = environmentsOf(name)
-  const first = state.all.find(({ preview }) => preview === undefined) ?? state.all[0]
+  const named = environmentsOf(all, name)
+  const first = all.find(({ preview }) => preview === undefined) ?? all[0]
   return named.find(({ preview }) => preview === Address.get("environment")) ?? named[0] ?? first
 }
 
+/** Returns undefined until the projects have loaded or failed to. */
+export const read = ({ status }: Cluster): Scope | undefined => {
+  const options = { intervalMs: 4000, revision: String(status.functions) }
+  const { error, value } = Resource.read("GET /system/projects", {}, options)
+  if (value === undefined && error === undefined) return undefined
+
+  const all = value ?? []
+  const owners = new Map(all.flatMap((each) => each.functions.map((name) => [name, each] as const)))
+  const current = choose(all, owners)
+  const ownerOf = (name: string): Listed | undefined => {
+    const named = ProjectNames.previewOf(name)
+    return owners.get(name) ?? all.find(({ preview, project }) => project === named?.name && preview === named.preview)
+  }
+  return {
+    all,
+    current,
+    query: all.length === 0 ? {} : { project: current?.project ?? "", preview: current?.preview },
+    address: all.length === 0 ? {} : { project: current?.project ?? none, environment: current?.preview },
+    has: (name) => ownerOf(name) === current
+  }
+}
+
 /** Whether the address names a project or an environment that does not exist, so that `current` is another. */
-const isMissing = (): boolean => {
+const isMissing = ({ current }: Scope): boolean => {
   const name = Address.get("project")
-  const shown = current()
-  return name !== undefined && name !== none && page.chosen === undefined &&
-    (shown?.project !== name || shown.preview !== Address.get("environment"))
+  return name !== undefined && name !== none && Address.app() === undefined &&
+    (current?.project !== name || current.preview !== Address.get("environment"))
 }
 
-/** Whether the user has chosen an environment or a preview, even one that has since been removed. */
-export const isPreview = (): boolean => current()?.preview !== undefined || Address.get("environment") !== undefined
-
-/** The parameters that select the same functions in the admin API. */
-export const query = (): { readonly project?: string; readonly preview?: string | undefined } =>
-  state.all.length === 0 ? {} : { project: current()?.project ?? "", preview: current()?.preview }
-
-/** The address that keeps this choice. */
-export const address = (): Address.Change =>
-  state.all.length === 0 ? {} : { project: current()?.project ?? none, environment: current()?.preview }
-
-/** Whether a function or a namespace is shown. One that no function owns goes by its name. */
-export const has = (name: string): boolean => {
-  const named = ProjectNames.previewOf(name)
-  const owner = owners.get(name) ??
-    state.all.find(({ preview, project }) => project === named?.name && preview === named.preview)
-  return owner === current()
-}
-
-const choose = (project: string, environment?: string): void =>
-  Address.go({ path: "/", project, environment, execution: undefined, function: undefined })
-
-/** A browser ignores a later change of `selected`, so each choice gets a new element. */
 const select = (
   label: string,
-  chosen: string,
+  value: string,
   options: ReadonlyArray<readonly [value: string, text: string]>,
-  onChange: (value: string) => void
-): Element =>
-  h(
+  toChange: (value: string) => Address.Change
+): Element => {
+  const onChange = ({ target }: { readonly target: HTMLSelectElement }): void =>
+    Address.go(Address.of({ path: "/", ...toChange(target.value) }))
+  return h(
     "label",
-    { key: label },
+    {},
     h("span", { class: "quiet" }, label),
-    h(
-      "select",
-      {
-        key: chosen,
-        class: "order",
-        on: { change: ({ target }: { readonly target: HTMLSelectElement }) => onChange(target.value) }
-      },
-      ...options.map(([value, text]) => h("option", { key: value, value, selected: value === chosen }, text))
-    )
+    h("select", { class: "order", value, onChange }, ...options.map(([value, text]) => h("option", { value }, text)))
   )
+}
 
 const labelOf = ({ isEnvironment, preview }: Listed): string =>
   preview === undefined ? "production" : isEnvironment === true ? preview : `${preview} (preview)`
 
-export const view = (functions: number): Child => {
-  if (state.all.length === 0) return undefined
-
-  const shown = current()
-  const names = [...new Set(state.all.map(({ project }) => project))].map((name) => [name, name] as const)
-  const others = [none, `No project (${Math.max(0, functions - owners.size)})`] as const
-  const environments = environmentsOf(shown?.project).map((each) => [each.preview ?? "", labelOf(each)] as const)
-  return h(
-    "nav",
-    { key: "scope", class: "scope", "aria-label": "Project and environment" },
-    select("Project", shown?.project ?? none, [...names, others], (name) => choose(name)),
-    shown !== undefined &&
-      select(
-        "Environment",
-        shown.preview ?? "",
-        environments,
-        (preview) => choose(shown.project, preview || undefined)
-      ),
-    isMissing() && h(
+const renderChoice = (scope: Scope, functions: number): ReadonlyArray<Child> => {
+  const { all, current } = scope
+  const owned = all.reduce((sum, each) => sum + each.functions.length, 0)
+  const names = [...new Set(all.map(({ project }) => project))].map((name) => [name, name] as const)
+  const others = [none, `No project (${Math.max(0, functions - owned)})`] as const
+  const environments = environmentsOf(all, current?.project).map((each) => [each.preview ?? "", labelOf(each)] as const)
+  return [
+    select("Project", current?.project ?? none, [...names, others], (project) => ({ project })),
+    current !== undefined && select(
+      "Environment",
+      current.preview ?? "",
+      environments,
+      (preview) => ({ project: current.project, environment: preview || undefined })
+    ),
+    isMissing(scope) && h(
       "p",
       { class: "trouble", role: "alert" },
       `${Address.get("environment") ?? Address.get("project")} does not exist, so this page shows another environment.`
     )
-  )
+  ]
 }
+
+export const view = (cluster: Cluster): Child =>
+  Panel.view({ label: "Project and environment", class: "scope" }, () => {
+    const scope = read(cluster)
+    return scope === undefined || scope.all.length === 0 ? [] : renderChoice(scope, cluster.status.functions)
+  })

@@ -1,7 +1,7 @@
 /** Text formatting for the dashboard. PURE. */
 import type * as Schemas from "../api/Schemas.ts"
 
-const formatList = (names: ReadonlyArray<string>): string =>
+export const formatList = (names: ReadonlyArray<string>): string =>
   names.length < 3 ? names.join(" and ") : `${names.slice(0, 2).join(", ")} and ${names.length - 2} more`
 
 const small = ["No", "One", "Two", "Three", "Four", "Five", "Six", "Seven", "Eight", "Nine", "Ten"]
@@ -17,8 +17,8 @@ export interface Health {
   readonly text: string
 }
 
-/** Capitalizes the text and adds a period. */
-export const sentence = (text: string): string => `${text.slice(0, 1).toUpperCase()}${text.slice(1)}.`
+/** Capitalizes the text, and ends it with a period. */
+export const sentence = (text: string): string => `${text.slice(0, 1).toUpperCase()}${text.slice(1).replace(/\.$/, "")}.`
 
 /** Summarizes cluster health in one sentence. Only a checkup without failures counts as healthy. */
 export const health = (members: ReadonlyArray<Pick<Schemas.Member, "id" | "status">>, checkup: Checkup): Health => {
@@ -99,6 +99,9 @@ export const share = ({ isPaused, share }: NonNullable<Schemas.Listed["rollout"]
 export const sanitize = (text: string): string =>
   text.replace(/\u001b\[[0-9;]*m/g, "").replace(/[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f]/g, "?")
 
+/** Escapes control characters, so that different keys never look the same. */
+export const printable = (key: string): string => sanitize(/\p{Cc}/u.test(key) || key === "" ? JSON.stringify(key) : key)
+
 /** Formats a count as `950`, `12.3k` or `4.1M`. */
 export const amount = (value: number): string => {
   if (value < 10_000) return String(value)
@@ -120,6 +123,10 @@ export const age = (milliseconds: number): string => {
   if (seconds < 3600) return `${Math.floor(seconds / 60)} min`
   return seconds < 172_800 ? `${Math.floor(seconds / 3600)} h` : `${Math.floor(seconds / 86_400)} days`
 }
+
+/** Formats the time until something is due, which may have passed. */
+export const due = (milliseconds: number): string =>
+  milliseconds < 0 ? `${age(-milliseconds)} ago` : `in ${age(milliseconds)}`
 
 export const memory = (mb: number): string => `${mb.toFixed(mb < 10 ? 1 : 0)} MiB`
 

@@ -1,50 +1,23 @@
-/** One workflow execution: its steps, their logs, and its cancellation. */
+/** One workflow execution: its steps, links to their logs, and its commands. */
 import { isFinal } from "../../sdk/workflow/Execution.ts"
-import type * as Endpoints from "../api/Endpoints.ts"
 import type * as WorkflowSchemas from "../api/WorkflowSchemas.ts"
+import * as Action from "./Action.ts"
 import * as Address from "./Address.ts"
-import { withCode } from "./Checkup.ts"
 import * as Client from "./Client.ts"
-import * as Details from "./Details.ts"
-import { action, type Child, type Element, h, remark, small } from "./Dom.ts"
+import { link } from "./Controls.ts"
+import { type Child, type Element, h, remark, small, withCode } from "./Dom.ts"
 import * as Log from "./Log.ts"
-import { changed } from "./State.ts"
+import * as Panel from "./Panel.ts"
+import * as Resource from "./Resource.ts"
 import * as Text from "./Text.ts"
-import * as Toasts from "./Toasts.ts"
-import { refresh, state } from "./WorkflowPolling.ts"
 
-const maxLogLines = 200
+type Detail = WorkflowSchemas.Detail
 
 const colors: Partial<Record<WorkflowSchemas.State, string>> = { succeeded: "good", failed: "bad", suspended: "bad" }
 
-/** The logs that are open, below the step with this key. A string is the reason why they could not be loaded. */
-let logs: { readonly key: string; lines?: ReadonlyArray<Endpoints.Line<"GET /system/logs">> | string } | undefined
-/** The execution whose cancellation awaits its confirmation. */
-let cancelling: string | undefined
-
 export const renderState = (name: WorkflowSchemas.State): Element => h("span", { class: colors[name] }, name)
 
-const toggleLogs = async (key: string, name: string, call: string): Promise<void> => {
-  const own: typeof logs = logs?.key === key ? undefined : { key }
-  logs = own
-  changed()
-  if (own !== undefined) {
-    own.lines = await Details.readLog({ function: name, call, tail: maxLogLines }).catch(Client.messageOf)
-  }
-  changed()
-}
-
-const renderLogs = (key: string, name: string, call: string | null): ReadonlyArray<Child> => {
-  const lines = logs?.key === key ? logs.lines ?? "Loading …" : undefined
-  return [
-    call !== null && action(lines === undefined ? "Logs" : "Hide logs", () => void toggleLogs(key, name, call)),
-    typeof lines === "string" && remark(lines),
-    typeof lines === "object" &&
-    (lines.length === 0
-      ? remark("Its call logged nothing, or the lines have expired.")
-      : h("div", { class: "log" }, Log.renderLines(lines)))
-  ]
-}
+const renderLogs = (name: string, call: string | null): Child => call !== null && link("Logs", Log.addressOf(name, call))
 
 const describeTime = ({ at, kind, until }: WorkflowSchemas.Step): string => {
   if (until === null) return kind === "child" ? "started" : "received"
@@ -52,98 +25,97 @@ const describeTime = ({ at, kind, until }: WorkflowSchemas.Step): string => {
   return kind === "timer" ? `waits ${Text.age(ms)}` : `took ${ms < 60_000 ? Text.duration(ms) : Text.age(ms)}`
 }
 
-const renderStep = (detail: WorkflowSchemas.Detail, step: WorkflowSchemas.Step): Element => {
+const renderStep = (detail: Detail, step: WorkflowSchemas.Step): Element => {
   const { at, attempt, callId, error, kind, name } = step
-  const key = JSON.stringify([detail.id, kind, name, attempt, at])
+  const repetition = (attempt ?? 1) > 1 ? `, attempt ${attempt}` : ""
   return h(
     "li",
     { class: error === null ? undefined : "failed" },
-    h("time", { datetime: at, title: at }, Text.moment(Date.parse(at), Date.now())),
+    h("time", { dateTime: at, title: at }, Text.moment(Date.parse(at), Date.now())),
     h(
       "div",
       {},
       h("b", {}, Text.sanitize(name)),
-      h(
-        "span",
-        { class: "quiet" },
-        `${kind}, ${describeTime(step)}${(attempt ?? 1) > 1 ? `, attempt ${attempt}` : ""}`
-      ),
+      h("span", { class: "quiet" }, `${kind}, ${describeTime(step)}${repetition}`),
       error !== null && h("span", { class: "bad" }, Text.sanitize(error)),
-      ...renderLogs(key, detail.function, callId)
+      renderLogs(detail.function, callId)
     )
   )
 }
 
-const askToCancel = (id: string | undefined): void => {
-  cancelling = id
-  changed()
-}
+const nameOf = ({ id, key, workflow }: Detail): string => `${Text.sanitize(workflow)} ${Text.printable(key ?? id)}`
 
-const post = async (
-  verb: "cancel" | "resume" | "retry",
-  { function: name, id }: WorkflowSchemas.Detail
-): Promise<void> => {
-  const one = { params: { id }, query: { function: name } }
-  askToCancel(undefined)
-  const sent = verb === "cancel"
-    ? Client.fetchJson("POST /system/executions/:id/cancel", { ...one, payload: {} })
-    : Client.fetchJson(`POST /system/executions/:id/${verb}`, one)
-  await sent.catch((error: unknown) => Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] }))
-  await refresh()
-}
+const inputOf = ({ function: name, id }: Detail) => ({ params: { id }, query: { function: name } })
 
-const renderActions = (detail: WorkflowSchemas.Detail): ReadonlyArray<Child> => {
-  if (detail.state === "failed") return [action("Retry", () => void post("retry", detail))]
+const proceed = (label: string, verb: "resume" | "retry", detail: Detail): Action.Action => ({
+  subject: `execution ${detail.id}`,
+  label,
+  title: `${label} ${nameOf(detail)}`,
+  run: async () => {
+    await Client.send(`POST /system/executions/:id/${verb}`, inputOf(detail))
+    return `${nameOf(detail)} continues`
+  }
+})
+
+const cancel = (detail: Detail): Action.Action => ({
+  subject: `execution ${detail.id}`,
+  label: "Cancel execution",
+  title: `Cancel ${nameOf(detail)}`,
+  question: () => ({ title: `Cancel ${nameOf(detail)}?`, lines: ["This runs its compensations, and ends it for good."] }),
+  run: async () => {
+    const { state } = await Client.send("POST /system/executions/:id/cancel", { ...inputOf(detail), payload: {} })
+    return `${nameOf(detail)} ${isFinal(state) ? `has ended as ${state}` : "is being cancelled"}`
+  }
+})
+
+const renderActions = (detail: Detail): ReadonlyArray<Child> => {
+  if (detail.state === "failed") return [Action.button(proceed("Retry", "retry", detail))]
   if (isFinal(detail.state)) return []
   if (detail.isInterrupted) return [h("span", { class: "trouble" }, "It is being cancelled.")]
-  return cancelling === detail.id
-    ? [
-      h("span", { class: "trouble" }, "This runs its compensations."),
-      action("Confirm cancellation", () => void post("cancel", detail)),
-      action("Keep it", () => askToCancel(undefined))
-    ]
-    : [
-      detail.state === "suspended" && action("Resume", () => void post("resume", detail)),
-      action("Cancel execution", () => askToCancel(detail.id))
-    ]
+  return [
+    detail.state === "suspended" && Action.button(proceed("Resume", "resume", detail)),
+    Action.button(cancel(detail))
+  ]
 }
 
-const renderDetail = (detail: WorkflowSchemas.Detail): ReadonlyArray<Child> => {
-  const { attempts, awaits, callId, error, id, omitted, problem, since, steps, wakeAt, workflow } = detail
+const renderDetail = (detail: Detail): ReadonlyArray<Child> => {
+  const { attempts, awaits, callId, error, function: name, id, omitted, problem, since, steps, wakeAt } = detail
   return [
-    h("p", {}, h("strong", {}, Text.sanitize(workflow)), " ", h("code", {}, Text.sanitize(id))),
+    remark(`In ${name}, with the ID `, h("code", {}, Text.sanitize(id))),
     h(
       "p",
       {},
       renderState(detail.state),
       ` since ${Text.moment(Date.parse(since), Date.now())}`,
-      error !== null && `: ${Text.sanitize(error)}`
+      error !== null && `: ${Text.sanitize(error)}`,
+      " ",
+      renderLogs(name, callId)
     ),
     problem !== null && h("p", { class: "bad" }, `After ${attempts} attempts: `, ...withCode(problem)),
-    problem !== null && h("div", {}, ...renderLogs(id, detail.function, callId)),
-    omitted > 0 && remark(`${omitted} earlier steps are not shown.`),
-    h("ol", { key: id, class: "timeline", "aria-label": "Steps" }, ...steps.map((step) => renderStep(detail, step))),
     awaits.length > 0 && h(
       "p",
       {},
       `It waits for ${Text.sanitize(awaits.join(", "))}.`,
-      wakeAt !== null && small(`Its next timer fires in ${Text.age(Date.parse(wakeAt) - Date.now())}.`)
-    )
+      wakeAt !== null && small(` Its next timer is due ${Text.due(Date.parse(wakeAt) - Date.now())}.`)
+    ),
+    omitted > 0 && remark(`${omitted} earlier steps are not shown.`),
+    h("ol", { class: "timeline", "aria-label": "Steps" }, ...steps.map((step) => renderStep(detail, step)))
   ]
 }
 
-export const view = (): Element => {
-  const { detail } = state
-  const isLoaded = typeof detail === "object" && detail.id === Address.get("execution")
-  return h(
-    "div",
-    { key: "execution", class: "execution" },
-    h(
-      "div",
-      { class: "pager" },
-      action("All executions", () => Address.go({ execution: undefined, function: undefined })),
-      ...isLoaded ? renderActions(detail) : []
-    ),
-    ...isLoaded ? renderDetail(detail) : [remark(...withCode(typeof detail === "string" ? detail : "Loading …"))]
-  )
-}
+export const view = (id: string): Child =>
+  Panel.view({ key: `execution ${id}`, label: "Execution", class: "detail execution" }, () => {
+    const query = { function: Address.get("function") }
+    const resource = Resource.read("GET /system/executions/:id", { params: { id }, query })
+    const { value: detail } = resource
+    return [
+      h(
+        "header",
+        {},
+        h("h2", {}, detail === undefined ? "Execution" : nameOf(detail)),
+        h("div", { class: "commands" }, ...detail === undefined ? [] : renderActions(detail)),
+        link("All executions", Address.changing({ execution: undefined, function: undefined }))
+      ),
+      ...detail === undefined ? [Panel.placeholder(resource)] : renderDetail(detail)
+    ]
+  })

@@ -1,58 +1,49 @@
 /** Toast notifications for progress, success and errors.
  *
  * Invariants: M5 (at most `maxNotices` are shown). */
-import { type Element, h } from "./Dom.ts"
-import { changed, type Notice, state } from "./State.ts"
+import { link } from "./Controls.ts"
+import { changed, type Element, h } from "./Dom.ts"
 
 const maxNotices = 4
+/** How long a success stays, for its title and for each of its lines. */
+const readingMs = 6000
 
+export interface Message {
+  readonly title: string
+  readonly lines?: ReadonlyArray<string>
+  readonly link?: readonly [label: string, address: string]
+}
+
+type Kind = "bad" | "busy" | "good"
+
+let notices: ReadonlyArray<Message & { readonly id: number; readonly kind: Kind }> = []
 let lastId = 0
 
-/** Shows a toast and returns its ID. Pass an existing ID to replace that toast. */
-export const show = (notice: Omit<Notice, "id">, id = ++lastId): number => {
-  const others = state.notices.filter((other) => other.id !== id)
-  const all = [...others, { ...notice, id }]
-  state.notices = all.slice(-maxNotices)
-  for (const { choice } of all.slice(0, -maxNotices)) choice?.answer(false)
+const dismiss = (id: number): void => {
+  notices = notices.filter((notice) => notice.id !== id)
   changed()
+}
+
+/** Shows a toast and returns its ID. Pass an existing ID to replace that toast. An error stays until it is closed. */
+export const show = (kind: Kind, message: Message, id = ++lastId): number => {
+  dismiss(id)
+  notices = [...notices, { ...message, id, kind }].slice(-maxNotices)
+  if (kind === "good") setTimeout(() => dismiss(id), readingMs * (1 + (message.lines?.length ?? 0)))
   return id
 }
-
-export const dismiss = (id: number): void => {
-  state.notices = state.notices.filter((notice) => notice.id !== id)
-  changed()
-}
-
-/** Shows a question until the user answers it. If newer toasts push it out, the answer is no. */
-export const ask = (question: Pick<Notice, "title" | "lines">, label: string): Promise<boolean> =>
-  new Promise((resolve) => {
-    const answer = (isYes: boolean): void => {
-      dismiss(id)
-      resolve(isYes)
-    }
-    const id = show({ ...question, kind: "question", choice: { label, answer } })
-  })
-
-const renderChoice = ({ answer, label }: NonNullable<Notice["choice"]>): Element =>
-  h(
-    "div",
-    { class: "pager" },
-    h("button", { type: "button", class: "primary", on: { click: () => answer(true) } }, label),
-    h("button", { type: "button", on: { click: () => answer(false) } }, "Cancel")
-  )
 
 export const view = (): Element =>
   h(
     "div",
     { class: "notices", role: "status" },
-    ...state.notices.map(({ choice, id, kind, lines, title }) =>
+    ...notices.map(({ id, kind, lines = [], link: target, title }) =>
       h(
         "div",
-        { key: String(id), class: `notice ${kind}` },
+        { key: id, class: `notice ${kind}` },
         h("strong", {}, title),
         lines.length > 0 && h("pre", {}, lines.join("\n")),
-        choice !== undefined && renderChoice(choice),
-        kind === "bad" && h("button", { type: "button", "aria-label": "Close", on: { click: () => dismiss(id) } }, "×")
+        target !== undefined && h("p", {}, link(...target)),
+        kind !== "busy" && h("button", { type: "button", "aria-label": "Close", onClick: () => dismiss(id) }, "×")
       )
     )
   )

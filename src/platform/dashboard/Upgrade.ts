@@ -2,32 +2,26 @@
  * which the CLI also uses. */
 import type * as Schemas from "../api/Schemas.ts"
 import * as UpgradeText from "../api/UpgradeText.ts"
+import * as Action from "./Action.ts"
 import * as Client from "./Client.ts"
+import type { Cluster } from "./Cluster.ts"
 import * as ClusterDiagram from "./ClusterDiagram.ts"
 import { type Child, type Element, h, remark, small } from "./Dom.ts"
-import * as Polling from "./Polling.ts"
-import type { Cluster } from "./State.ts"
+import * as Panel from "./Panel.ts"
+import * as Resource from "./Resource.ts"
 import * as Text from "./Text.ts"
-import * as Toasts from "./Toasts.ts"
 
-type Action = UpgradeText.Choice["action"]
+/** Returns undefined if upgrades are disabled on the node. */
+const read = ({ status }: Cluster): Schemas.ReleaseStatus | undefined =>
+  status.releases === true ? Resource.read("GET /system/release", {}).value : undefined
 
 /** Returns the target version of the upgrade in progress, if any. */
-export const arriving = ({ release }: Cluster): string | undefined =>
-  release?.release !== undefined && release.release !== null && UpgradeText.isRunning(release.release)
-    ? release.release.to
-    : undefined
-
-const sendAction = async (action: Action): Promise<void> => {
-  try {
-    await Client.fetchJson("POST /system/release", { payload: { action } })
-  } catch (error) {
-    Toasts.show({ kind: "bad", title: Client.messageOf(error), lines: [] })
-  }
-  await Polling.refresh()
+export const arriving = (cluster: Cluster): string | undefined => {
+  const upgrade = read(cluster)?.release ?? undefined
+  return upgrade !== undefined && UpgradeText.isRunning(upgrade) ? upgrade.to : undefined
 }
 
-const names: Readonly<Record<Action, string>> = {
+const names: Readonly<Record<UpgradeText.Choice["action"], string>> = {
   apply: "Apply",
   retry: "Try again",
   finalize: "Finalize",
@@ -37,12 +31,20 @@ const names: Readonly<Record<Action, string>> = {
   abort: "Roll back"
 }
 
+/** The other commands replace nodes or delete a release. */
+const isHarmless = (action: UpgradeText.Choice["action"]): boolean => action === "pause" || action === "resume"
+
 const button = ({ action, does }: UpgradeText.Choice): Element =>
-  h(
-    "button",
-    { key: action, type: "button", class: "choose", title: does, on: { click: () => void sendAction(action) } },
-    names[action]
-  )
+  Action.button({
+    subject: "upgrade",
+    label: names[action],
+    title: `${names[action]}: ${does}`,
+    question: () => isHarmless(action) ? undefined : { title: `${names[action]}?`, lines: [`This ${does}.`] },
+    run: async () => {
+      await Client.send("POST /system/release", { payload: { action } })
+      return `Shoal now ${does}`
+    }
+  }, "choose")
 
 const time = (iso: string): string => Text.clock(Date.parse(iso), Date.now())
 
@@ -82,7 +84,7 @@ const share = ({ from, numbers, share, to }: Schemas.Upgrade): Element => {
 
 const steps = ({ steps }: Schemas.Upgrade): Element => {
   const lines = steps.toReversed().map(({ at, text }) =>
-    h("li", { key: `${at} ${text}` }, h("time", { datetime: at }, Text.moment(Date.parse(at), Date.now())), text)
+    h("li", { key: `${at} ${text}` }, h("time", { dateTime: at }, Text.moment(Date.parse(at), Date.now())), text)
   )
   return h(
     "div",
@@ -104,7 +106,7 @@ const upgrade = (release: Schemas.Upgrade, { members }: Cluster): ReadonlyArray<
     h(
       "header",
       {},
-      h("h2", { id: "release" }, `Shoal ${from} → ${to}`),
+      h("h2", {}, `Shoal ${from} → ${to}`),
       ...UpgradeText.choices(release).map(button)
     ),
     h(
@@ -131,27 +133,27 @@ const upgrade = (release: Schemas.Upgrade, { members }: Cluster): ReadonlyArray<
   ]
 }
 
-/** Renders the panel. It is shown only when there is an unfinalized upgrade, a new release, or an error reading the
- * release source. */
-export const view = (cluster: Cluster): Child => {
-  const { release: status } = cluster
-  if (status === undefined) return false
-  const { failed, found, problem, release } = status
+const renderStatus = ({ failed, found, problem, release }: Schemas.ReleaseStatus, cluster: Cluster) => {
   const wasAborted = failed.some(({ version }) => version === found)
   const isVisible = release !== null && !(release.phase === "over" && release.final)
-  if (!isVisible && found === null && problem === null) return false
-  return h(
-    "section",
-    { key: "release", class: "release", "aria-labelledby": "release" },
-    ...isVisible && release !== null ? upgrade(release, cluster) : [],
+  return [
+    isVisible && h("div", {}, ...upgrade(release, cluster)),
     found !== null && arriving(cluster) === undefined &&
-      h(
-        "header",
-        { key: "found" },
-        h("h2", { id: isVisible ? undefined : "release" }, `Shoal ${found} is available.`),
-        wasAborted && h("span", { class: "quiet" }, "The last attempt was aborted."),
-        button({ action: wasAborted ? "retry" : "apply", does: `gradually upgrades all nodes to ${found}` })
-      ),
-    problem !== null && h("p", { key: "problem", class: "bad" }, `Cannot check for new releases: ${problem}`)
-  )
+    h(
+      "header",
+      {},
+      h("h2", {}, `Shoal ${found} is available.`),
+      wasAborted && h("span", { class: "quiet" }, "The last attempt was aborted."),
+      button({ action: wasAborted ? "retry" : "apply", does: `gradually upgrades all nodes to ${found}` })
+    ),
+    problem !== null && h("p", { class: "bad" }, `Cannot check for new releases: ${problem}`)
+  ]
 }
+
+/** Renders the panel. It is shown only when there is an unfinalized upgrade, a new release, or an error reading the
+ * release source. */
+export const view = (cluster: Cluster): Child =>
+  Panel.view({ label: "Upgrade", class: "release" }, () => {
+    const status = read(cluster)
+    return status === undefined ? [] : renderStatus(status, cluster)
+  })

@@ -5,6 +5,9 @@ import * as Os from "node:os"
 import * as Path from "node:path"
 import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
+import { Tab, until } from "./Tab.ts"
+
+export { until }
 
 type Params = Readonly<Record<string, unknown>>
 
@@ -43,23 +46,6 @@ const program = (): string => {
     throw new Error("this test needs chromium: apt-get install chromium, or name it with CHROMIUM")
   }
   return found
-}
-
-/** Polls until the result is truthy. */
-export const until = async <A>(what: string, look: () => Promise<A>, patience = 60_000): Promise<NonNullable<A>> => {
-  const end = performance.now() + patience
-  let last: unknown
-  while (performance.now() < end) {
-    try {
-      const found = await look()
-      if (found !== undefined && found !== null && found !== false) return found as NonNullable<A>
-      last = found
-    } catch (error) {
-      last = error
-    }
-    await sleep(50)
-  }
-  throw new Error(`in vain: ${what} (${String(last)})`)
 }
 
 export class Browser {
@@ -155,16 +141,15 @@ export interface Look {
   readonly still?: boolean
 }
 
-export class Page {
+export class Page extends Tab {
   readonly #browser: Browser
   readonly #session: string
   readonly target: string
-  /** Console output, including script errors and blocked requests. */
-  readonly said: Array<string> = []
   /** The requested URLs. */
   readonly requests: Array<string> = []
 
   constructor(browser: Browser, session: string, target: string) {
+    super()
     this.#browser = browser
     this.#session = session
     this.target = target
@@ -186,7 +171,12 @@ export class Page {
     await until(`${url} is loaded`, () => this.run("document.readyState === \"complete\""))
   }
 
-  /** Evaluates an expression in the page. */
+  async reload(): Promise<void> {
+    await this.run("window.isOld = true")
+    await this.send("Page.reload")
+    await until("the page is loaded again", () => this.run("!window.isOld && document.readyState === \"complete\""))
+  }
+
   async run<A = unknown>(expression: string): Promise<A> {
     const { exceptionDetails, result } = await this.send("Runtime.evaluate", {
       expression,
@@ -198,20 +188,6 @@ export class Page {
     return (result as { readonly value: A }).value
   }
 
-  text(): Promise<string> {
-    return this.run("document.body.innerText")
-  }
-
-  shows(text: string | RegExp): Promise<unknown> {
-    return until(`the page shows ${text}`, async () => {
-      const shown = await this.text()
-      return typeof text === "string" ? shown.includes(text) : text.test(shown)
-    }).catch(async (error: unknown) => {
-      throw new Error(`${String(error)}\n${await this.text()}\n${this.said.join("\n").slice(0, 3000)}`)
-    })
-  }
-
-  /** Types into the focused element. */
   type(text: string): Promise<unknown> {
     return this.send("Input.insertText", { text })
   }
@@ -223,15 +199,15 @@ export class Page {
     await this.send("Input.dispatchKeyEvent", { type: "keyUp", ...event })
   }
 
-  /** Clicks the element whose text starts with `name`. */
-  click(name: string, selector = "button, summary"): Promise<unknown> {
-    return until(`there is “${name}” to click`, () =>
-      this.run(`(() => {
-        const all = [...document.querySelectorAll(${JSON.stringify(selector)})]
-        const found = all.find((one) => one.textContent.trim().startsWith(${JSON.stringify(name)}))
-        found?.click()
-        return found !== undefined
-      })()`))
+  /** Double-clicks with the mouse. `pauseMs` lets the page change between the two clicks. */
+  async doubleClick(name: string, pauseMs: number, selector?: string): Promise<void> {
+    const { x, y } = await this.locate(name, selector)
+    for (const clickCount of [1, 2]) {
+      for (const type of ["mousePressed", "mouseReleased"]) {
+        await this.send("Input.dispatchMouseEvent", { type, x, y, button: "left", clickCount })
+      }
+      await sleep(pauseMs)
+    }
   }
 
   async look({ dark = false, height, phone = false, still = false, width }: Look): Promise<void> {

@@ -1,5 +1,4 @@
-/** Browses the key-value store in the dashboard. Set `SHOAL_PICTURES` to a directory to save screenshots. */
-import * as Fs from "node:fs"
+/** Browses the key-value store in the dashboard. */
 import { expect, it } from "vitest"
 import { LocalCluster } from "../e2e/LocalCluster.ts"
 import { Browser } from "./Browser.ts"
@@ -26,12 +25,7 @@ it("shows the namespaces and holders, and keys and values as text", async () => 
   await page.click(markup)
   await page.shows(/<b>bold<\/b>\s+Metadata: {"by":"<i>ada<\/i>"}/)
   expect(await page.run(`document.querySelectorAll(".kv :is(img, b, i)").length`)).toBe(0)
-  for (const width of [390, 1280]) {
-    await page.look({ width, height: 900, still: true })
-    const folder = process.env["SHOAL_PICTURES"]
-    if (folder !== undefined) Fs.writeFileSync(`${folder}/kv-${width}.png`, await page.picture())
-    expect(await page.run("document.documentElement.scrollWidth <= innerWidth")).toBe(true)
-  }
+  await Visit.inspect(page, "keys")
   await page.click("More keys")
   await page.click(JSON.stringify("user\x0039"))
   await page.shows("shoal kv get")

@@ -76,7 +76,7 @@ try {
   }
   await page.click("hello")
   await page.shows("Versions")
-  await page.run("document.querySelector('[name=path]').value = '/?name=Ada'")
+  await page.fill("Path and query", "/?name=Ada")
   await page.click("Call", "form button")
   await page.shows("Hello, Ada")
   await sleep(3000)

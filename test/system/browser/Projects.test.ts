@@ -51,16 +51,7 @@ const choose = (at: number, value: string) =>
     select.dispatchEvent(new Event("change"))
   })()`)
 
-/** Checks that nothing is wider than the page or its panel. */
-const inspect = async (name: string): Promise<void> => {
-  for (const width of [390, 1280]) {
-    await page.look({ width, height: 900, still: true })
-    if (pictures !== undefined) Fs.writeFileSync(`${pictures}/${name}-${width}.png`, await page.picture())
-    const clipped =
-      `[document.documentElement, ...document.querySelectorAll("section")].filter((_) => _.scrollWidth > _.clientWidth)`
-    expect(await page.run(`${clipped}.map((_) => _.className)`)).toEqual([])
-  }
-}
+const inspect = (name: string): Promise<void> => Visit.inspect(page, name)
 
 beforeAll(async () => {
   cluster = await LocalCluster.start(1)
@@ -131,17 +122,52 @@ it("shows production first, and then only the chosen environment", async () => {
 
 it("rolls back after a dry run, unless the project has changed since", async () => {
   await page.click("Undo the latest deploy")
-  await page.shows(/This returns to revision 1[^]*cart\s+changed\s+code/)
+  await page.shows(/Return shop to revision 1\?[^]*cart: changed \(code\)/)
   await inspect("rollback")
 
   await deploy({ "fns/cart/index.js": cart("third") })
   await page.click("Confirm rollback")
-  await page.shows(/The project has changed[^]*This returns to revision 2/)
+  await page.shows("The project has changed")
   expect((await node().call("/function/cart")).body).toBe("third")
 
+  await page.click("Undo the latest deploy")
+  await page.shows("Return shop to revision 2?")
   await page.click("Confirm rollback")
   await page.shows("shop is at revision 2")
   expect((await node().call("/function/cart")).body).toBe("second")
+  await page.shows(/shop 3\s+rolled back[^]*shop 2\s+live/)
+})
+
+it("shows the functions that differ from the live revision, and restores it", async () => {
+  await Visit.drop(page, "cart.js", cart("dropped"))
+  await Visit.answer(page, "Replace")
+  await page.shows(/shop 2\s+changed since\s+cart differs/)
+  await inspect("differing")
+
+  await page.click("Restore 2")
+  await Visit.answer(page, "Confirm rollback")
+  await page.shows(/shop 2\s+live/)
+  expect((await node().call("/function/cart")).body).toBe("second")
+})
+
+it("finds a function of another project, and says where a dropped file goes", async () => {
+  await page.fill("Find by name", "lone")
+  await page.shows("loner in no project")
+  await Visit.drop(page, "extra.js", "export default () => new Response()")
+  await page.shows(/extra is live\s+It belongs to no project/)
+  await page.click("Open it")
+  await page.shows(/extra[^]*Runtime\s+handler/)
+  await page.run(`location.hash = "#/"`)
+})
+
+it("keeps the focus in the selector while the arrow keys change the environment", async () => {
+  await page.shows("Environment")
+  await page.run(`document.querySelectorAll(".scope select")[1].focus()`)
+  for (const environment of ["staging", "pr-1"]) {
+    await page.press("ArrowDown", 40)
+    await expect.poll(lists).toContain(`cart--${environment}--shop`)
+  }
+  await page.run(`location.hash = "#/"`)
 })
 
 it("refuses a rollback to a token that may only read", async () => {
@@ -150,7 +176,7 @@ it("refuses a rollback to a token that may only read", async () => {
   await reader.open(`${node().http}/ui`)
   await Visit.enter(reader, JSON.parse(stdout).token)
   await reader.click("Restore 1")
-  await reader.shows(/Revisions[^]*deploy[^]*Close/)
+  await expect.poll(() => reader.run(`document.querySelector(".notice.bad")?.innerText`)).toContain("deploy")
   expect(await reader.text()).not.toContain("Confirm rollback")
   await reader.close()
 })
@@ -165,24 +191,23 @@ it("shows a function's workflows to its own token", async () => {
 })
 
 it("shows an execution's 100 steps and their logs as text, and cancels it", async () => {
-  const rows = () =>
-    page.run<number>(
-      `document.querySelectorAll(".workflows table:not(:first-of-type) tbody tr, .workflows div tbody tr").length`
-    )
+  const rows = () => page.run<number>(`document.querySelectorAll(".executions tbody tr").length`)
   await expect.poll(rows).toBe(2)
   await page.click("waiting", ".workflows [role=tab]")
   await expect.poll(rows).toBe(1)
-  await page.click("", ".workflows div tbody button")
+  await page.click("long", ".executions a")
   await page.shows(/It waits for DurableClock\/delivery/)
   expect(await page.run(`document.querySelectorAll(".timeline > li").length`)).toBe(100)
   expect(await page.run("location.hash")).toMatch(/execution=\w+&function=flows/)
 
-  await page.click("Logs", ".timeline button")
-  await page.shows(/<img src=x onerror=alert\(1\)>\s+activity, took [^]*defect: RangeError[^]*<b>logged<\/b>/)
-  expect(await page.run(`document.querySelectorAll(".timeline img, .timeline .log b").length`)).toBe(0)
+  await page.shows(/<img src=x onerror=alert\(1\)>\s+activity, took [^]*defect: RangeError/)
+  expect(await page.run(`document.querySelectorAll(".timeline img").length`)).toBe(0)
   await inspect("timeline")
+  await page.click("Logs", ".timeline a")
+  await page.shows("<b>logged</b>")
+  await page.run("history.back()")
 
   await page.click("Cancel execution")
-  await page.click("Confirm cancellation")
+  await Visit.answer(page, "Cancel execution")
   await page.shows(/cancelled since/)
 })

@@ -14,9 +14,9 @@ beforeAll(async () => {
 })
 afterAll(() => browser[Symbol.asyncDispose]())
 
-/** Saves a screenshot in the directory named by PICTURES. */
+/** Saves a screenshot in the directory named by `SHOAL_PICTURES`. */
 const save = async (page: Page, name: string) => {
-  const folder = process.env["PICTURES"]
+  const folder = process.env["SHOAL_PICTURES"]
   if (folder !== undefined) Fs.writeFileSync(Path.join(folder, `${name}.png`), await page.picture())
 }
 
@@ -31,6 +31,7 @@ it("shows an upgrade's nodes, traffic share and steps, and accepts operator comm
   await page.shows("Shoal 1.3.0 is available.")
   await save(page, "found")
   await page.click("Apply")
+  await Visit.answer(page, "Apply")
   await page.shows("Shoal 1.2.0 → 1.3.0")
   await page.shows(/upgrading from 1\.2\.0 to 1\.3\.0/)
   node.change(() => ({ launches: [{ ...launch, state: "asked" }] }))
@@ -55,6 +56,8 @@ it("shows an upgrade's nodes, traffic share and steps, and accepts operator comm
   await page.look({ width: 1040, height: 900, dark: true })
   await save(page, "canary-dark")
   await page.click("Roll back")
+  await page.shows("This rolls back to 1.2.0.")
+  await Visit.answer(page, "Roll back")
   await page.shows("Rolling back from 1.3.0 to 1.2.0, because an operator requested it.")
   await page.close()
 })

@@ -54,10 +54,13 @@ export const start = async () => {
     const values: Readonly<Record<string, unknown>> = {
       "/system/status": status,
       "/system/members": members,
-      "/system/activity": ranking
+      "/system/activity": ranking,
+      "/system/doctor": { findings: [] },
+      "/system/kv": { holders: [] },
+      "/system/kv/namespaces": { namespaces: [] }
     }
     if (path === "/ui") return { type: "text/html", status: 200, body: await DashboardBuild.current(page) }
-    if (path !== "/system/release") return { type: "application/json", status: 200, body: JSON.stringify(values[path]) }
+    if (path !== "/system/release") return { type: "application/json", status: 200, body: JSON.stringify(values[path] ?? []) }
     const reply = await Effect.runPromise(release(request, body))
     return { type: "application/json", status: reply.status, body: reply.body as Uint8Array }
   }

@@ -1,25 +1,45 @@
 /** Helpers for opening the dashboard and deploying test functions. */
+import * as Fs from "node:fs"
 import * as Net from "node:net"
+import process from "node:process"
 import { type Node, request } from "../e2e/LocalCluster.ts"
 import type { Page } from "./Browser.ts"
+import type { Tab } from "./Tab.ts"
 
 export const tokenOf = async (node: Node): Promise<string> => {
   const { body } = await request(`${node.http}/system/token`, { method: "POST" })
   return (JSON.parse(body) as { readonly token: string }).token
 }
 
-/** Enters a token at the prompt. */
-export const enter = async (page: Page, token: string): Promise<void> => {
+/** Enters a token at the prompt, whose field has the focus. */
+export const enter = async (page: Tab, token: string): Promise<void> => {
   await page.shows("paste the token it prints")
-  await page.run("document.querySelector('input').focus()")
   await page.type(token)
   await page.press("Enter", 13)
 }
 
-export const unlock = async (page: Page, node: Node, url = node.http): Promise<void> => {
+export const unlock = async (page: Tab, node: Node, url = node.http): Promise<void> => {
   await page.open(`${url}/ui`)
   await enter(page, await tokenOf(node))
   await page.shows("Functions")
+}
+
+/** Answers the open question. */
+export const answer = (page: Tab, label: string): Promise<unknown> => page.click(label, "dialog button")
+
+/** Throws if anything is wider than the page or its panel, on a phone or a desktop. Set `SHOAL_PICTURES` to a directory
+ * to save screenshots. */
+export const inspect = async (page: Page, name: string): Promise<void> => {
+  const folder = process.env["SHOAL_PICTURES"]
+  for (const width of [390, 1280]) {
+    await page.look({ width, height: 900, still: true })
+    if (folder !== undefined) Fs.writeFileSync(`${folder}/${name}-${width}.png`, await page.picture())
+    const clipped = await page.run<ReadonlyArray<string>>(
+      `[document.documentElement, ...document.querySelectorAll("section")]
+        .filter((_) => _.scrollWidth > _.clientWidth).map((_) => _.className)`
+    )
+    if (clipped.length > 0) throw new Error(`${name} does not fit ${width} pixels: ${clipped.join(", ")}`)
+  }
 }
 
 export interface Way extends Disposable {
@@ -60,7 +80,7 @@ export const deploy = async (node: Node, service: string, code: string, more: ob
 }
 
 /** Drops a file on the page. */
-export const drop = (page: Page, name: string, text: string): Promise<unknown> =>
+export const drop = (page: Tab, name: string, text: string): Promise<unknown> =>
   page.run(`(() => {
     const dataTransfer = new DataTransfer()
     dataTransfer.items.add(new File([${JSON.stringify(text)}], ${JSON.stringify(name)}))

@@ -187,7 +187,7 @@ const regular = [
     env: grouped,
     command: vitest("-t", "^(?!.*(process|command) runtime)")
   }),
-  project("browser", { ...full, ...alone, ...needing("chromium") }),
+  project("browser", { ...full, ...alone, ...needing("chromium", "firefox-esr") }),
   script("install:short", ["test/system/install/main.ts", "--gate"], { ...gateOnly, ...online }),
   script("install", ["test/system/install/main.ts"], { ...full, ...online }),
   NodeVersions.versions.map((version, index) =>

@@ -1,12 +1,14 @@
 /** Builds the dashboard into one HTML file, at package build time or on demand in a source checkout. */
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import type { Plugin } from "rolldown"
 
-const bundle = async (folder: string): Promise<string> => {
+const bundle = async (folder: string, plugins: Array<Plugin>): Promise<string> => {
   const { rolldown } = await import("rolldown")
   const build = await rolldown({
     input: Path.join(folder, "DashboardMain.ts"),
     platform: "browser",
+    plugins,
     logLevel: "silent"
   })
   try {
@@ -21,8 +23,8 @@ const bundle = async (folder: string): Promise<string> => {
 const minifyCss = (css: string): string =>
   css.replace(/\/\*[^]*?\*\//g, "").replace(/\s+/g, " ").replace(/ ?([{};,]) ?/g, "$1").replace(/: /g, ":").trim()
 
-export const make = async (folder: string): Promise<string> => {
-  const script = (await bundle(folder)).replaceAll("</script", "<\\/script").replaceAll("<!--", "<\\!--")
+export const make = async (folder: string, plugins: Array<Plugin> = []): Promise<string> => {
+  const script = (await bundle(folder, plugins)).replaceAll("</script", "<\\/script").replaceAll("<!--", "<\\!--")
   const style = minifyCss(Fs.readFileSync(Path.join(folder, "Page.css"), "utf8"))
   const html = Fs.readFileSync(Path.join(folder, "Page.html"), "utf8").replace(/<!--[^]*?-->\n?/g, "").replace(
     /\n\s*/g,
