@@ -3,7 +3,7 @@ import type { Job, Queue } from "../api/JobSchemas.ts"
 import * as Action from "./Action.ts"
 import * as Address from "./Address.ts"
 import * as Client from "./Client.ts"
-import { cursorPager, offsetPager, pageOf, tabs } from "./Controls.ts"
+import { cursorPager, link, offsetPager, pageOf, tabs } from "./Controls.ts"
 import { type Child, type Element, h, remark, small } from "./Dom.ts"
 import * as Log from "./Log.ts"
 import * as Panel from "./Panel.ts"
@@ -51,10 +51,12 @@ const cancel = ({ function: name, id }: Job): Action.Action => ({
   }
 })
 
+const addressOf = (name: string | undefined): string => Address.changing({ "job-function": name, jobs: undefined })
+
 const queueRow = ({ dead, function: name, lagMs, running, succeeded, waiting }: Queue) =>
   [
     name,
-    [name],
+    [link(name, addressOf(name))],
     [Text.amount(waiting), lagMs >= 1000 && small(`${Text.age(lagMs)} behind`)],
     [Text.amount(running)],
     [Text.amount(succeeded)],
@@ -78,10 +80,16 @@ const jobRow = (job: Job) => {
 }
 
 const renderJobs = (scope: Scope): ReadonlyArray<Child> => {
+  const name = Address.get("job-function")
   const selected = states.find((state) => state === Address.get("job-state"))
-  const query = { ...scope.query, state: selected && [selected], limit: pageSize, after: Address.get("jobs") }
+  const owner = name === undefined ? scope.query : { function: name }
+  const query = { ...owner, state: selected && [selected], limit: pageSize, after: Address.get("jobs") }
   const page = Resource.readPage("GET /system/jobs", { query })
+  // A token that is limited to some functions cannot list the jobs of all functions.
+  if (name === undefined && Client.isOutOfScope(page.error)) return [remark("Choose a function to list its jobs.")]
+
   return [
+    name !== undefined && remark(`The jobs of ${name}. `, link("Show all", addressOf(undefined))),
     tabs({
       label: "Jobs by state",
       items: [[undefined, "recent"], ...states.map((state) => [state, state] as const)],

@@ -13,29 +13,45 @@ import type { Scope } from "./Scope.ts"
 import { table } from "./Table.ts"
 import * as Text from "./Text.ts"
 
-const runNow = ({ cron, function: name, id }: Schedule): Action.Action => ({
-  subject: `schedule ${name} ${id}`,
+/** The latest run that this page has started. A schedule records only its timed runs. */
+let manual: { readonly subject: string; readonly callId: string } | undefined
+
+const subjectOf = ({ function: name, id }: Schedule): string => `schedule ${name} ${id}`
+
+const runNow = (subject: string, { cron, function: name, id }: Schedule): Action.Action => ({
+  subject,
   label: "Run now",
   title: `Run the schedule of ${name}`,
   question: () => ({ title: `Run ${name} now?`, lines: [`This adds a run to those of ${cron}.`] }),
   run: async () => {
     const input = { params: { name }, payload: { schedule: id } }
     const { callId } = await Client.send("POST /system/schedules/:name/run", input)
+    manual = { subject, callId }
     return { title: `Started a run of ${name}`, link: ["Follow its logs", Log.addressOf(name, callId)] }
   }
 })
 
-const renderRun = (name: string, run: Schedule["last"] | undefined, kind = ""): ReadonlyArray<Child> =>
-  run === undefined || run === null ? [] : [
+const readManual = (subject: string): Schedule["last"] => {
+  if (manual?.subject !== subject) return null
+  const { value: job } = Resource.read("GET /system/jobs/:id", { params: { id: manual.callId } })
+  if (job === undefined) return null
+
+  const { createdAt: scheduledAt, error, id: callId, state } = job
+  return { scheduledAt, callId, state, error: state === "succeeded" ? null : error }
+}
+
+const renderRun = (name: string, run: Schedule["last"], kind = ""): ReadonlyArray<Child> =>
+  run === null ? [] : [
     h("div", {}, Jobs.renderState(run.state), kind, Jobs.renderAge(run.scheduledAt)),
     run.error !== null && Jobs.renderCause(name, run.callId, run.error)
   ]
 
 const row = (schedule: Schedule) => {
-  const { cron, error, function: name, id, last, manual, next: [next], runs, skipped, timezone } = schedule
-  const latest = [...renderRun(name, last), ...renderRun(name, manual, " (manual)")]
+  const { cron, error, function: name, last, next: [next], runs, skipped, timezone } = schedule
+  const subject = subjectOf(schedule)
+  const latest = [...renderRun(name, last), ...renderRun(name, readManual(subject), " (manual)")]
   return [
-    `${name} ${id}`,
+    subject,
     [name],
     [h("code", {}, cron), small(timezone)],
     [
@@ -49,7 +65,7 @@ const row = (schedule: Schedule) => {
       skipped.missed > 0 && h("small", { class: "trouble" }, `${Text.amount(skipped.missed)} missed`),
       skipped.overlap > 0 && h("small", { class: "trouble" }, `${Text.amount(skipped.overlap)} skipped for overlap`)
     ],
-    [Action.button(runNow(schedule))]
+    [Action.button(runNow(subject, schedule))]
   ] as const
 }
 

@@ -1,6 +1,6 @@
 /** The token, and the form that asks for it.
  *
- * The page has an opaque origin, and so no storage. After a reload, the browser also loads it anew for each Back and
+ * The page has an opaque origin, and so no storage. After a reload, Chromium also loads it anew for each Back and
  * Forward. Each entry of the tab's history therefore has the token as its state, which no other page can read. */
 import * as Client from "./Client.ts"
 import { arrive, changed, type Element, h, withCode } from "./Dom.ts"

@@ -45,7 +45,7 @@ const renderStep = (detail: Detail, step: WorkflowSchemas.Step): Element => {
 
 const nameOf = ({ id, key, workflow }: Detail): string => `${Text.sanitize(workflow)} ${Text.printable(key ?? id)}`
 
-const inputOf = ({ function: name, id }: Detail) => ({ params: { id }, query: { function: name } })
+const inputOf = ({ function: name, id, workflow }: Detail) => ({ params: { id }, query: { function: name, workflow } })
 
 const proceed = (label: string, verb: "resume" | "retry", detail: Detail): Action.Action => ({
   subject: `execution ${detail.id}`,
@@ -105,7 +105,7 @@ const renderDetail = (detail: Detail): ReadonlyArray<Child> => {
 
 export const view = (id: string): Child =>
   Panel.view({ key: `execution ${id}`, label: "Execution", class: "detail execution" }, () => {
-    const query = { function: Address.get("function") }
+    const query = { function: Address.get("function"), workflow: Address.get("execution-of") }
     const resource = Resource.read("GET /system/executions/:id", { params: { id }, query })
     const { value: detail } = resource
     return [
@@ -114,7 +114,7 @@ export const view = (id: string): Child =>
         {},
         h("h2", {}, detail === undefined ? "Execution" : nameOf(detail)),
         h("div", { class: "commands" }, ...detail === undefined ? [] : renderActions(detail)),
-        link("All executions", Address.changing({ execution: undefined, function: undefined }))
+        link("All executions", Address.changing({ execution: undefined, function: undefined, "execution-of": undefined }))
       ),
       ...detail === undefined ? [Panel.placeholder(resource)] : renderDetail(detail)
     ]

@@ -45,9 +45,9 @@ const workflowRow = ({ counts, function: name, id, workflow }: Workflow, isChose
 const executionRow = (execution: WorkflowSchemas.Execution, scope: Scope) => {
   const { function: name, id, key, problem, since, state, wakeAt, workflow } = execution
   return [
-    `${name} ${id}`,
+    `${name} ${workflow} ${id}`,
     [
-      link(Text.printable(key ?? id), Address.changing({ ...scope.address, execution: id, function: name })),
+      link(Text.printable(key ?? id), Address.changing({ ...scope.address, execution: id, function: name, "execution-of": workflow })),
       Address.get("workflow-key") !== undefined && small(`${Text.sanitize(workflow)} in ${name}`),
       problem !== null && h("small", { class: "bad" }, Text.sanitize(problem))
     ],

@@ -188,6 +188,7 @@ it("moves the focus into an execution, its question, and back", async () => {
 
   // A link to it opens with its timeline on the screen.
   await page.reload()
+  await Visit.enter(page, await Visit.tokenOf(node()))
   await page.shows("It waits for")
   expect(await page.run(`document.querySelector(".timeline").getBoundingClientRect().top < innerHeight`)).toBe(true)
 

@@ -1,5 +1,4 @@
 /** Checks that the dashboard shows current and unaltered data, and keeps its address, focus and input. */
-import { setTimeout as sleep } from "node:timers/promises"
 import { afterAll, beforeAll, expect, it } from "vitest"
 import { LocalCluster, shoal } from "../e2e/LocalCluster.ts"
 import { Browser, type Page } from "./Browser.ts"
@@ -102,6 +101,7 @@ it("says that a function is gone, or never existed", async () => {
 
 it("names a dropped file that has a syntax error", async () => {
   const page = await visit("")
+  await page.shows("Functions")
   await Visit.drop(page, "typo.js", "export default () => {\n  return new Response(\n}")
   await page.shows("typo does not start")
   const text = await page.run<string>(`document.querySelector(".notice.bad").innerText`)
@@ -120,6 +120,7 @@ it("follows a key's value, and goes back and forward after a reload", async () =
   await page.shows(/visits\s+2\s/)
 
   await page.reload()
+  await Visit.enter(page, await Visit.tokenOf(node()))
   await page.shows(/visits\s+2\s/)
   await page.run("history.back()")
   await page.shows(/visits\s+never/)
@@ -164,6 +165,5 @@ it("puts missing copies of the store first", async () => {
   await expect.poll(() => textOf(".problems li"), { timeout: 60_000 }).toMatch(/^kv: /)
   await expect.poll(() => textOf(".kv"), { timeout: 60_000 }).toContain("2 of 3 copies are missing")
   expect(await textOf(".kv .alarm")).toBeDefined()
-  await sleep(500)
   await Visit.inspect(page, "store-down")
 })

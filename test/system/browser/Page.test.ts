@@ -78,11 +78,9 @@ describe("the dashboard", () => {
     await Visit.drop(page, "greet-you.js", "export default () => new Response('another answer')")
     await page.shows("Replace greet-you?")
     await Visit.answer(page, "Replace")
-    await until("the other version answers", async () => {
-      if ((await page.text()).includes("another answer")) return true
-      await page.click("Call", "form button")
-      return false
-    })
+    await until("the other version answers", async () => (await node.call("/function/greet-you")).body !== "typed")
+    await page.click("Call", "form button")
+    await page.shows("another answer")
     await page.click("Versions", "[role=tab]")
     await page.click("Roll back")
     await page.shows(/Rolled greet-you back to \w+/)
