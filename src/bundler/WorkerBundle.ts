@@ -276,6 +276,8 @@ const bundle = async (entry: string, options: Options, lazyBarrel: boolean): Pro
       format: "esm",
       codeSplitting: false,
       keepNames: true,
+      // The default removes dead code a second time, which takes up to a third of a build, and saves up to 6% of the bytes.
+      minify: false,
       // V8 keeps a bundle's source, at two bytes per character if even one is outside Latin-1, as in Effect's comments.
       comments: { jsdoc: false },
       sourcemap: "hidden",

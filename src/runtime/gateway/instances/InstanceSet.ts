@@ -464,7 +464,8 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   async #begin(options: StartOptions): Promise<Started> {
     const { background, hooks = background && { signal: background.signal } } = options
     const room = this.#requestRoom(options)
-    const stopRenewing = this.#owner.leases.add(room)
+    // No call asks for a version that a deploy is still checking, so that start needs no lease.
+    const stopRenewing = this.isBeingChecked ? undefined : this.#owner.leases.add(room)
 
     try {
       const isEssential = this.slots.length === 0 && !this.isBeingChecked
@@ -484,7 +485,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
       else this.#onStartFailed(error)
       return error
     } finally {
-      stopRenewing()
+      stopRenewing?.()
     }
   }
 
