@@ -1,6 +1,7 @@
 /** Eviction and overflow at a node's instance limit. */
 import { assert, describe, it } from "@effect/vitest"
 import * as Executor from "../../../src/contract/protocol/Executor.ts"
+import * as Clock from "../../../src/os/Clock.ts"
 import type * as Mux from "../../../src/runtime/mux/Mux.ts"
 import * as Fakes from "./Fakes.ts"
 import * as Nodes from "./Nodes.ts"
@@ -123,6 +124,21 @@ describe("a node at its instance limit", () => {
       assert.strictEqual((await check.result)._tag, "Started")
       check.end("live")
     }
+  })
+
+  it("renews the lease of a slow start for a call, but not for a deploy's check", async () => {
+    const { call, nodes } = await start()
+    await using _ = nodes
+    const { control, executor } = nodes.first
+    executor.boot = () => Clock.sleep(nodes.clock, 500)
+
+    const check = control.check(Fakes.manifestOf("next"))
+    await nodes.clock.until(() => executor.started.length === 1)
+    check.end("live")
+    assert.strictEqual(control.count("leaseRenew"), 0)
+
+    assert.strictEqual((await call("f0")).status, 200)
+    assert.isAtLeast(control.count("leaseRenew"), 4)
   })
 
   it("asks peers to start functions that do not fit", async () => {
