@@ -1,4 +1,5 @@
 /** Runs a `scheduled` export, with the arguments that Cloudflare Workers passes. */
+import * as JobHeaders from "./protocol/JobHeaders.ts"
 
 export type Scheduled = (controller: object, env: object, context: object) => unknown
 
@@ -32,6 +33,9 @@ export const run = async (scheduled: Scheduled, { context, cron, env, time = "" 
     if (mayRetry) throw error
     console.error(error)
     // Jobs are not retried after a 4xx status.
-    return new Response("the scheduled handler failed after calling noRetry()", { status: 422 })
+    return new Response("the scheduled handler failed after calling noRetry()", {
+      status: 422,
+      headers: { [JobHeaders.exception]: JobHeaders.encodeException(error) }
+    })
   }
 }

@@ -51,9 +51,16 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
     const recovers = await json("shop/flaky/2")
     const fails = await json("shop/flaky/3")
     await eventually(() => job(recovers)).toMatchObject({ state: "succeeded", attempts: 3 })
-    await eventually(() => job(fails)).toMatchObject(dead(3, /the job flaky failed with TimeoutError/))
+    await eventually(() => job(fails)).toMatchObject(dead(3, /^TimeoutError: not yet$/))
     await eventually(() => logs(fails)).toContainEqual(expect.objectContaining(line("error", /not yet/)))
     expect([await json(`shop/count/${recovers}`), await json(`shop/count/${fails}`)]).toEqual([7, null])
+  })
+
+  it("stores the exception of a job that a handler or a route has run", async () => {
+    const thrown = await enqueue("plain", "")
+    const { id: died } = await sendJob("shop", "", { path: "/die" })
+    await eventually(() => job(thrown)).toMatchObject({ error: expect.stringMatching(/^Error: no such route[^\n]*$/) })
+    await eventually(() => job(died)).toMatchObject(dead(3, /^Error: no mail server$/))
   })
 
   it("says why a job cannot run", async () => {
@@ -165,7 +172,7 @@ export const suite = ({ enqueue, fetch: send, job, logs, restart, sleep }: Targe
     await eventually(() => Promise.all(ids.map(job))).toMatchObject([
       { state: "succeeded" },
       { state: "succeeded" },
-      dead(2, /defect/),
+      dead(2, /^Error: no mail server$/),
       dead(2, /defect/),
       dead(1, /no RPC request/)
     ])

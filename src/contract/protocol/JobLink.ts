@@ -91,13 +91,22 @@ export interface Shortfall {
 /** Describes a version that the gateway could not find. */
 export type Missing = Pick<Request, "deployedAt" | "ref">
 
+interface Failure {
+  readonly message: string
+  /** The first line of the function's exception, with its secrets masked. */
+  readonly exception?: string | undefined
+}
+
 /** The result of one delivery. */
 export type Outcome =
   | { readonly _tag: "Done" }
   /** The function did not run, so the attempt does not count. `cause` is set unless the job is just waiting its turn. */
   | { readonly _tag: "Shed"; readonly cause?: string; readonly delayMs?: number }
-  | { readonly _tag: "Retry"; readonly message: string; readonly delayMs: number }
+  | Failure & { readonly _tag: "Retry"; readonly delayMs: number }
   /** If `missing` is set, the job is dead only if the catalog shows that the version was removed. */
-  | { readonly _tag: "Dead"; readonly message: string; readonly missing?: Missing }
+  | Failure & { readonly _tag: "Dead"; readonly missing?: Missing }
 
 export const shed: Outcome = { _tag: "Shed" }
+
+/** Returns the error that a job stores. */
+export const errorOf = ({ exception, message }: Failure): string => exception ?? message

@@ -38,7 +38,9 @@ const lastRun = Effect.fnUntraced(
     const job = Option.flatten(yield* Effect.option(Effect.timeout(store.get(callId), lookupTimeout)))
     const { error, runAt = 0, state = null } = Option.getOrUndefined(job) ?? {}
     const retry = state === "waiting" && error !== undefined && { retry: { at: iso(runAt), error } }
-    return { scheduledAt: iso(time), callId, state, ...retry }
+    // A job keeps the error of an earlier attempt even after it has succeeded.
+    const isResolved = state === "succeeded" || state === "cancelled"
+    return { scheduledAt: iso(time), callId, state, error: isResolved ? null : error ?? null, ...retry }
   }
 )
 

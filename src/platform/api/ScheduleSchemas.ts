@@ -2,6 +2,16 @@
 import * as Schema from "effect/Schema"
 import * as Job from "../jobs/store/Job.ts"
 
+export const LastRun = Schema.Struct({
+  scheduledAt: Schema.String,
+  callId: Schema.String,
+  state: Schema.NullOr(Job.State),
+  /** The error of the last failed attempt, if the run is dead or is being retried. */
+  error: Schema.NullOr(Schema.String),
+  /** Present while the run waits for another attempt. */
+  retry: Schema.optionalKey(Schema.Struct({ at: Schema.String, error: Schema.String }))
+})
+
 export const Schedule = Schema.Struct({
   function: Schema.String,
   /** Identifies the schedule within its function. */
@@ -19,15 +29,7 @@ export const Schedule = Schema.Struct({
   /** Why the schedule cannot run, if its expression or time zone is invalid on this node. */
   error: Schema.optionalKey(Schema.String),
   /** The latest run. Its `state` is null if the job has expired or cannot be found. */
-  last: Schema.NullOr(
-    Schema.Struct({
-      scheduledAt: Schema.String,
-      callId: Schema.String,
-      state: Schema.NullOr(Job.State),
-      /** Present while the run waits for another attempt. */
-      retry: Schema.optionalKey(Schema.Struct({ at: Schema.String, error: Schema.String }))
-    })
-  ),
+  last: Schema.NullOr(LastRun),
   /** The number of runs that have been enqueued. */
   runs: Schema.Finite,
   /** The number of runs that are due but have not been enqueued yet. */

@@ -124,7 +124,7 @@ const settle = (
   if (outcome._tag === "Shed") {
     return Effect.andThen(pause, Effect.fail(new Postponed({ delayMs: outcome.delayMs ?? 0 })))
   }
-  const { message } = outcome
+  const message = JobLink.errorOf(outcome)
   const log = outcome._tag === "Dead"
     ? Effect.logError("job failed and will not be retried")
     : Effect.annotateLogs(Effect.logWarning("job failed and will be retried"), { retryInMs: outcome.delayMs })

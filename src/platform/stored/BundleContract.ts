@@ -23,6 +23,7 @@ export const constants: Readonly<Record<string, Readonly<Record<string, string>>
   "contract/protocol/JobHeaders.ts": {
     attempt: "x-shoal-attempt",
     failure: "x-shoal-failure",
+    exception: "x-shoal-exception",
     requeue: "x-shoal-requeue"
   },
   "contract/protocol/ScheduledCall.ts": { cronHeader: "x-shoal-schedule", timeHeader: "x-shoal-scheduled-time" },

@@ -11,6 +11,7 @@ import * as Layer from "effect/Layer"
 import * as Option from "effect/Option"
 import * as Scope from "effect/Scope"
 import * as Tracer from "effect/Tracer"
+import * as JobHeaders from "../../contract/protocol/JobHeaders.ts"
 import * as RouterLink from "../../contract/protocol/RouterLink.ts"
 import { Call } from "./Call.ts"
 import * as Defaults from "./Defaults.ts"
@@ -30,15 +31,28 @@ export type Root<E> = Layer.Layer<never, E, Defaults.Services | HttpRouter.HttpR
 /** The property that leads from a running function to its `App`, so that each test can start it again. */
 export const source: unique symbol = Symbol.for("shoal.app")
 
-const servicesOf = (request: Request, call: Call["Service"] | undefined): Context.Context<never> => {
+const servicesOf = (
+  request: Request,
+  call: Call["Service"] | undefined,
+  reported: Set<unknown>
+): Context.Context<never> => {
   const traceparent = request.headers.get("traceparent")
   const parent = traceparent === null
     ? undefined
     : Option.getOrUndefined(HttpTraceContext.w3c(Headers.fromInput({ traceparent })))
 
-  const state = Context.make(Reporting.CurrentCall, { parent, reported: new Set() })
+  const state = Context.make(Reporting.CurrentCall, { parent, reported })
   const traced = parent === undefined ? state : Context.add(state, Tracer.ParentSpan, parent)
   return call === undefined ? traced : Context.add(traced, Call, call)
+}
+
+/** Effect turns an error into a response, so a failed job has to tell its gateway which error that was. */
+const withException = (response: Response, reported: ReadonlySet<unknown>): Response => {
+  if (response.status < 400 || reported.size === 0) return response
+
+  const explained = new Response(response.body, response)
+  explained.headers.set(JobHeaders.exception, JobHeaders.encodeException([...reported].at(-1)))
+  return explained
 }
 
 /** A web request has no socket, so its address comes from the call. */
@@ -79,7 +93,14 @@ const start = async <E>(
     )
   )
   /* oxlint-enable effecttsgo/any-unknown-in-error-context */
-  return { fetch: (request, _, call) => handle(request, servicesOf(request, call)) }
+  return {
+    fetch: (request, _, call) => {
+      const reported = new Set<unknown>()
+      const responded = handle(request, servicesOf(request, call, reported))
+      const isJob = request.headers.has(JobHeaders.attempt)
+      return isJob ? responded.then((response) => withException(response, reported)) : responded
+    }
+  }
 }
 
 export const mark = <A extends object>(value: A, app: App): A => Object.defineProperty(value, source, { value: app })

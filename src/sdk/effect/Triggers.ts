@@ -43,7 +43,7 @@ export const failure = (status: number, reason: string): Response =>
 export const refuse = (status: number, reason: string): Effect.Effect<Response> =>
   Effect.as(Effect.logError(reason), failure(status, reason))
 
-/** A job's reason is stored unmasked, so it only names the error. */
+/** A job's reason is stored unmasked, so it only names the error. Its message travels as `JobHeaders.exception`. */
 const toResponse = (key: string, cause: Cause.Cause<unknown>): Effect.Effect<Response> =>
   Effect.withFiber((fiber) => {
     Reporting.logFailure(fiber, key, cause.reasons)

@@ -1,6 +1,7 @@
 /** The gateway's end of one call's stream, in memory. It enforces the call's timeout.
  *
  * Invariants: F1 (`reply` resolves, and the body ends or fails), M5 (an unread body holds back its function). */
+import * as JobHeaders from "../../contract/protocol/JobHeaders.ts"
 import * as CallError from "../../runtime/gateway/dispatch/CallError.ts"
 import type * as Lifetime from "../../runtime/gateway/dispatch/Lifetime.ts"
 import * as Hop from "../../runtime/gateway/forward/Hop.ts"
@@ -24,6 +25,8 @@ export class MemoryCall {
   failure: CallError.Reason | undefined
   /** Why the function did not start. */
   startError: string | undefined
+  /** What the function has thrown, or has reported with its response. */
+  exception: string | undefined
   readonly #options: Options
   readonly #reply = Promise.withResolvers<ResponseHeadCache.Head | undefined>()
   readonly #chunks: Array<Uint8Array> = []
@@ -48,6 +51,7 @@ export class MemoryCall {
       },
       error: (code, message) => {
         if (!this.stream.finished) options.onError(message)
+        if (!this.stream.finished && code === "handler-error") this.exception = message
         if (code === "start-failed") this.startError = message
         this.#finish(CallError.isReason(code) ? code : "handler-error")
       },
@@ -85,6 +89,8 @@ export class MemoryCall {
     const decoded = Hop.decodeReplyHead(bytes)
     if (decoded === undefined || this.stream.finished) return this.abort("bad-reply")
     const head = ResponseHeadCache.of(decoded)
+    const reported = decoded.headers.find(([name]) => name === JobHeaders.exception)
+    this.exception = reported && JobHeaders.decodeException(reported[1])
     Object.assign(this.stream, { headSent: true })
     this.#reply.resolve(head)
 

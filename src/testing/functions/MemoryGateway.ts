@@ -1,4 +1,5 @@
 /** Serves `/function/NAME`, `/async-function/NAME` and domains without a socket, by the gateway's own rules. */
+import * as Causes from "../../contract/protocol/Causes.ts"
 import * as HeaderBlock from "../../contract/protocol/HeaderBlock.ts"
 import * as JobHeaders from "../../contract/protocol/JobHeaders.ts"
 import * as Target from "../../contract/protocol/Target.ts"
@@ -265,8 +266,9 @@ export class MemoryGateway {
     })
     const head = await call.reply
     await drain(call)
+    const exception = call.exception && Causes.summarizeError(call.exception)
     return head === undefined || call.failure !== undefined
-      ? { _tag: "Failed", reason: call.failure ?? "bad-reply", detail: { begun: true } }
-      : { _tag: "Responded", head, body: undefined }
+      ? { _tag: "Failed", reason: call.failure ?? "bad-reply", detail: { begun: true }, exception }
+      : { _tag: "Responded", head, body: undefined, exception }
   }
 }

@@ -2,7 +2,7 @@
  *
  * Invariants: M5 (the records, and the attempts in one advance, are bounded). */
 import * as Duration from "effect/Duration"
-import type * as JobLink from "../../contract/protocol/JobLink.ts"
+import * as JobLink from "../../contract/protocol/JobLink.ts"
 import * as ScheduledCall from "../../contract/protocol/ScheduledCall.ts"
 import * as TypedJobs from "../../contract/protocol/TypedJobs.ts"
 import * as JobPolicy from "../../platform/jobs/JobPolicy.ts"
@@ -188,7 +188,7 @@ export class MemoryQueue {
     // It has been cancelled meanwhile, and perhaps replaced.
     if (this.#finished.has(entry) || !this.#entries.has(entry)) return
 
-    if ("message" in outcome) entry.record = { ...entry.record, error: outcome.message }
+    if ("message" in outcome) entry.record = { ...entry.record, error: JobLink.errorOf(outcome) }
     if (outcome._tag === "Retry" || outcome._tag === "Shed") return this.#schedule(entry, outcome.delayMs ?? 0)
     this.#finish(entry, outcome._tag === "Done" ? "succeeded" : "dead")
   }

@@ -53,7 +53,7 @@ export interface JobRecord {
   readonly attempts: number
   /** When the next attempt is due, or the last one was. */
   readonly runAt: number
-  /** Why an attempt last failed. */
+  /** Why an attempt last failed: the first line of its exception, or else its status or reason. */
   readonly error: string | undefined
 }
 

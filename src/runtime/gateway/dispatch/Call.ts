@@ -128,6 +128,9 @@ export abstract class Call implements Lifetime.View {
   respondedAt = 0
   /** How long the function had taken by then. Set by `LocalDispatch` or `ranRemotely`. */
   execMs = 0
+  /** The first line of the function's exception, with its secrets masked. A job stores it, and no client may see it. Set by
+   * `LocalDispatch`, or from a peer's word by `Forwarder` or `ranRemotely`. */
+  exception: string | undefined
   /** How long the client's upload had taken by then. Set by `Dispatcher.replied`. */
   uploadMs = 0
   /** Set by `OpenConnections` while it tracks the call. A WebSocket is `reserved` from its arrival. */
@@ -257,9 +260,10 @@ export abstract class Call implements Lifetime.View {
   }
 
   /** Records how the peer that ran the call started it. */
-  protected ranRemotely({ exec, start, wait = 0 }: Hop.ExecutionInfo): void {
+  protected ranRemotely({ exception, exec, start, wait = 0 }: Hop.ExecutionInfo): void {
     this.start = start
     this.execMs = exec
+    this.exception = exception
     this.startWaitMs += wait
   }
 

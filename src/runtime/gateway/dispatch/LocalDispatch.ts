@@ -1,6 +1,8 @@
 /** Runs calls on local instances. It also fetches bundles on behalf of each `InstancePool`. */
 import type { ControlLink } from "../../../contract/LinkApi.ts"
 import * as Executor from "../../../contract/protocol/Executor.ts"
+import * as HeaderBlock from "../../../contract/protocol/HeaderBlock.ts"
+import * as JobHeaders from "../../../contract/protocol/JobHeaders.ts"
 import type * as Link from "../../../contract/protocol/Link.ts"
 import type * as Volume from "../../../contract/protocol/Volume.ts"
 import { LogThrottle } from "../../../library/actor/LogThrottle.ts"
@@ -200,13 +202,24 @@ export class LocalDispatch implements Owner<Call> {
       queue: Math.max(0, call.startedAt - call.placedAt - call.initMs),
       init: call.initMs,
       exec: now - call.startedAt,
-      wait: call.startWaitMs
+      wait: call.startWaitMs,
+      exception: this.#findException(call, raw)
     }
     call.execMs = execution.exec
+    call.exception = execution.exception
 
     const isValid = call.localHead(this.#tagSession(call, raw), execution)
     if (isValid) return this.#lifecycle.replied(call, now)
     this.#lifecycle.fail(call, "bad-reply", { message: "the function returned an invalid status or invalid headers" })
+  }
+
+  /** Reads the exception that a job's response reports. Only this node can mask it, because the node that owns the job
+   * does not know which secrets the instance holds. */
+  #findException({ info, pool }: Call, raw: Uint8Array): string | undefined {
+    if (HeaderBlock.get(info.headers, JobHeaders.attempt) === undefined) return undefined
+
+    const header = Hop.decodeReplyHead(raw)?.headers.find(([name]) => name === JobHeaders.exception)
+    return header && this.work.summarize(pool.manifest, JobHeaders.decodeException(header[1]))
   }
 
   #tagSession({ info, pool, session, slot }: Call, raw: Uint8Array): Uint8Array {
@@ -225,7 +238,7 @@ export class LocalDispatch implements Owner<Call> {
       const { name, version } = call.pool.manifest
       const { callId } = call.info
       this.log("error", Executor.logged.failure, { function: name, version, callId, cause: error.message })
-      this.work.onHandlerError(call, error.message)
+      call.exception = this.work.onHandlerError(call, error.message)
       return this.#lifecycle.fail(call, "handler-error", DevMode.isOn ? { message: devFailure } : undefined)
     }
     if (error.code === "head-too-large") return this.#lifecycle.fail(call, "bad-reply")

@@ -79,18 +79,20 @@ export class WorkRecorder {
     if (outcome._tag === "Done") return sampler.work(version, kind)?.succeed(now())
     sampler.work(version, kind)?.fail(now())
     // The rest of such a message is advice for a caller.
-    sampler.blame(version, kind, "reason", this.#summarize(version, outcome.message).replace(/;.*/, ""))
+    sampler.blame(version, kind, "reason", this.summarize(version, outcome.message).replace(/;.*/, ""))
   }
 
-  onHandlerError({ info, pool: { manifest } }: Call, message: string): void {
+  /** Returns the error as it may appear in an alert. */
+  onHandlerError({ info, pool: { manifest } }: Call, message: string): string {
     const summary = this.onError(manifest, "call", message)
     const run = Work.kindOfRun(info.callId)
     if (run !== undefined) this.#options.sampler.blame(manifest, run, "error", summary)
+    return summary
   }
 
   /** Returns the error as it may appear in an alert. */
   onError(version: Version, kind: Causes.Kind, message: string): string {
-    const summary = this.#summarize(version, message)
+    const summary = this.summarize(version, message)
     this.#options.sampler.blame(version, kind, "error", summary)
     return summary
   }
@@ -109,7 +111,8 @@ export class WorkRecorder {
     return sampler.take(pools, now, maskRequest)
   }
 
-  #summarize(version: Version, message: string): string {
+  /** Masks an error of a local instance, and reduces it to its first line. */
+  summarize(version: Version, message: string): string {
     return Causes.summarizeError(this.#options.maskOutput(version, message))
   }
 }

@@ -6,10 +6,13 @@ import type * as CallError from "../dispatch/CallError.ts"
 import * as Hop from "../forward/Hop.ts"
 import * as ResponseHeadCache from "../http/ResponseHeadCache.ts"
 
-export type Result =
+type Ending =
   /** `body` is undefined if it was not kept or was too large. */
   | { readonly _tag: "Responded"; readonly head: ResponseHeadCache.Head; readonly body: Uint8Array | undefined }
   | { readonly _tag: "Failed"; readonly reason: CallError.Reason; readonly detail: CallError.Detail }
+
+/** See `Call.exception`. */
+export type Result = Ending & { readonly exception?: string | undefined }
 
 export interface Options {
   readonly info: Call.CallInfo
@@ -58,11 +61,12 @@ export class JobCall extends Call.Call {
 
   finish(): void {
     if (this.#head === undefined) return this.fail("bad-reply", {})
-    this.#onResult({ _tag: "Responded", head: this.#head, body: this.#chunks && Buffer.concat(this.#chunks) })
+    const body = this.#chunks && Buffer.concat(this.#chunks)
+    this.#onResult({ _tag: "Responded", head: this.#head, body, exception: this.exception })
   }
 
   fail(reason: CallError.Reason, detail: CallError.Detail): void {
-    this.#onResult({ _tag: "Failed", reason, detail })
+    this.#onResult({ _tag: "Failed", reason, detail, exception: this.exception })
   }
 
   refuse(): void {

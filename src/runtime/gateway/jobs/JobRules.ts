@@ -87,7 +87,7 @@ const toWorkflowOutcome = (attempt: Attempt, head: Head): JobLink.Outcome => {
   return JobPolicy.onWorkflowFailure(attempt, message)
 }
 
-export const toOutcome = (manifest: Version, attempt: Attempt, result: Result, now: number): JobLink.Outcome => {
+const judge = (manifest: Version, attempt: Attempt, result: Result, now: number): JobLink.Outcome => {
   const isWorkflow = attempt.url === WorkflowJob.path
   if (result._tag === "Responded") {
     if (isWorkflow) return toWorkflowOutcome(attempt, result.head)
@@ -101,4 +101,10 @@ export const toOutcome = (manifest: Version, attempt: Attempt, result: Result, n
   const message = CallError.describe(reason, detail) ?? reason
   if (CallError.kinds[reason].retryable && detail.begun !== true) return { _tag: "Shed", cause: message }
   return isWorkflow ? JobPolicy.onWorkflowFailure(attempt, message) : JobPolicy.onFailure(manifest, attempt, message)
+}
+
+export const toOutcome = (manifest: Version, attempt: Attempt, result: Result, now: number): JobLink.Outcome => {
+  const outcome = judge(manifest, attempt, result, now)
+  const { exception = "" } = result
+  return "message" in outcome && exception !== "" ? { ...outcome, exception } : outcome
 }

@@ -3,6 +3,7 @@ import { once } from "node:events"
 import * as Http from "node:http"
 import type { AddressInfo } from "node:net"
 import { text } from "node:stream/consumers"
+import * as JobHeaders from "../../../../src/contract/protocol/JobHeaders.ts"
 import * as JobLink from "../../../../src/contract/protocol/JobLink.ts"
 import type * as Link from "../../../../src/contract/protocol/Link.ts"
 import * as Fakes from "../Fakes.ts"
@@ -218,5 +219,63 @@ describe("job delivery", () => {
       { url: "/moved" }
     ])
     expect(cluster.first.log.filter(({ message }) => message.includes("callback"))).toHaveLength(2)
+  })
+})
+
+describe.each(["first", "second"] as const)("the exception of a job whose function runs on the %s node", (runner) => {
+  const thrown = new Error("carte refusée at https://ada:hunter2@bank.test/pay?key=hunter2\nsecond line")
+  const exception = "Error: carte refusée at https://bank.test/pay"
+
+  const failing: Fakes.Handler = ({ url }, stream) => {
+    if (url === "/thrown") return stream.error("handler-error", String(thrown.stack))
+    if (url === "/long") return stream.error("handler-error", "x".repeat(1000))
+    const value = url === "/malformed" ? "100%" : JobHeaders.encodeException(thrown)
+    Fakes.reply(stream, "", { status: 500, headers: url === "/silent" ? [] : [[JobHeaders.exception, value]] })
+  }
+
+  const start = async (manifest: Link.Version) => {
+    const cluster = await Nodes.start({ handler: failing, functions: [manifest], count: 2 })
+    await Nodes.call(cluster[runner], "/function/work/silent")
+    return cluster
+  }
+
+  it("becomes the job's error", async () => {
+    await using cluster = await start(work)
+    const errors: Array<string> = []
+    for (const url of ["/thrown", "/reported", "/long", "/malformed", "/silent"]) {
+      const outcome = await deliver(cluster.first, "work", { url })
+      errors.push(outcome?._tag === "Retry" ? JobLink.errorOf(outcome) : "not retried")
+    }
+
+    expect(errors).toEqual([
+      exception,
+      exception,
+      `${"x".repeat(160)}...`,
+      "100%",
+      "the function responded with status 500"
+    ])
+    expect(cluster[runner === "first" ? "second" : "first"].executor.started).toEqual([])
+  })
+
+  it("reaches neither a caller nor a callback", async () => {
+    const seen: Array<string> = []
+    await using server = Http.createServer((request, response) =>
+      void text(request).then((body) => {
+        seen.push(JSON.stringify([request.headers, body]))
+        response.end()
+      })
+    ).listen(0, "127.0.0.1")
+    await once(server, "listening")
+    const host = `127.0.0.1:${(server.address() as AddressInfo).port}`
+    await using cluster = await start({ ...work, options: { jobs: { callbackHosts: [host] } } })
+
+    for (const url of ["/thrown", "/reported"]) {
+      expect(await deliver(cluster.first, "work", { url, callback: `http://${host}/` }, 10)).toMatchObject({ exception })
+      const { headers, status, text: body } = await Nodes.call(cluster.first, `/function/work${url}`)
+      expect(status).toBe(500)
+      seen.push(JSON.stringify([headers, body]))
+    }
+    expect(seen).toHaveLength(4)
+    expect(seen.join()).not.toContain("carte")
   })
 })
