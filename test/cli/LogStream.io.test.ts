@@ -37,6 +37,18 @@ const node = async (others: () => ReadonlyArray<string>, log: (url: string, resp
 }
 
 describe("LogStream", () => {
+  it("applies a search that the node has ignored", async () => {
+    using older = await node(() => [], (_, response) => response.end(line("Card declined") + line("paid")))
+    const texts: Array<string> = []
+    await Effect.runPromise(LogStream.read({
+      server: new URL(`http://${older.address}`),
+      query: { search: "card" },
+      onEvent: (event) => Effect.sync(() => void texts.push(event.event === "line" ? event.text : event.event)),
+      onMove: () => Effect.void
+    }))
+    assert.deepStrictEqual(texts, ["Card declined"])
+  })
+
   it("fails over past silent and overloaded nodes without repeating lines", async () => {
     const asked: Array<string> = []
     let second = ""

@@ -9,6 +9,7 @@ import * as Bounded from "../../os/Bounded.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import type * as Endpoints from "../../platform/api/Endpoints.ts"
 import * as Event from "../../platform/telemetry/logs/Event.ts"
+import * as Line from "../../platform/telemetry/logs/Line.ts"
 import * as Since from "../../platform/telemetry/logs/Since.ts"
 import { CommandError } from "../Failure.ts"
 import * as Client from "./Client.ts"
@@ -97,6 +98,8 @@ const makeCursor = ({ onEvent, query }: Options) => {
     // Skip unknown events, which a newer node may send.
     if (event === undefined || seen.has(json)) return Effect.void
     if (event.event === "line") {
+      // A node of 0.11.0 ignores the search.
+      if (!Line.contains(event, query.search)) return Effect.void
       last = Math.max(last ?? 0, Date.parse(event.at))
       Bounded.trim(seen.add(json), dedupeWindow)
     }

@@ -19,6 +19,7 @@ export interface LogsFlags extends Flags, ProjectOption.Flags {
   readonly follow: boolean
   readonly level: string | undefined
   readonly call: string | undefined
+  readonly search: string | undefined
   readonly since: string | undefined
   readonly tail: string | undefined
   readonly requests: boolean
@@ -48,7 +49,8 @@ export const logs = Effect.fn("Logs.logs")(function*(flags: LogsFlags) {
   if (isEmpty && !flags.json) yield* session.printError(`shoal: no matching log lines${hint}\n`)
 })
 
-const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, requests, since, status, tail }: LogsFlags) {
+const queryOf = Effect.fnUntraced(function*(flags: LogsFlags) {
+  const { call, follow, level, name, requests, search, since, status, tail } = flags
   const known = Line.levels.find((each) => each === level)
   if (known !== level) {
     return yield* new UsageError({ message: `--level: "${level}" is not one of ${Line.levels.join(", ")}` })
@@ -60,6 +62,9 @@ const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, request
     return yield* new UsageError({
       message: `--status: "${status}" is neither a status such as 404 nor a class such as 5xx`
     })
+  }
+  if (search !== undefined && search.length > Line.maxSearchLength) {
+    return yield* new UsageError({ message: `--search: expected at most ${Line.maxSearchLength} characters` })
   }
   // Relative times use the client's clock.
   const from = since === undefined ? Option.none() : Since.parse(since, yield* Clock.currentTimeMillis)
@@ -75,6 +80,7 @@ const queryOf = Effect.fnUntraced(function*({ call, follow, level, name, request
     requests: requests || status !== undefined || undefined,
     status,
     call,
+    search,
     since: Option.getOrUndefined(Option.map(from, Since.format)),
     tail: tail === undefined ? undefined : Number(tail)
   } satisfies LogStream.Options["query"]

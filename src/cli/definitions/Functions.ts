@@ -322,6 +322,7 @@ export const logs = Command.make("logs", {
   follow: Flag.withAlias(toggle("follow", "Stream new log lines until interrupted"), "f"),
   level: text({ flag: "level", metavar: "LEVEL", description: "Minimum level: trace, debug, info, warn, error" }),
   call: text({ flag: "call", metavar: "ID", description: "Show only logs from the call with this X-Call-Id" }),
+  search: text({ flag: "search", metavar: "TEXT", description: "Show only lines that contain this text, in any case" }),
   since: text({
     flag: "since",
     metavar: "TIME",

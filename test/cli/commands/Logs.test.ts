@@ -11,6 +11,7 @@ const none = {
   status: undefined,
   level: undefined,
   call: undefined,
+  search: undefined,
   since: undefined,
   tail: undefined
 }
@@ -26,6 +27,7 @@ describe("shoal logs", () => {
         )
       assert.match(yield* refused({ name: "<b>" }), /"<b>" is not a valid function name/)
       assert.match(yield* refused({ status: "50x" }), /--status: "50x" is neither a status such as 404 nor a class/)
+      assert.match(yield* refused({ search: "x".repeat(201) }), /--search: expected at most 200 characters/)
       assert.match(yield* refused({ tail: "x" }), /--tail: "x" is not a non-negative integer/)
       assert.match(yield* refused({ since: "yesterday" }), /--since: "yesterday" is neither/)
     }))

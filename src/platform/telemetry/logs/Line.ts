@@ -57,7 +57,9 @@ export const Filter = Schema.Struct({
   /** Unix time in milliseconds. */
   since: Schema.optionalKey(Schema.Finite),
   /** Selects the request log, and in it the statuses with this prefix. */
-  status: Schema.optionalKey(Schema.String)
+  status: Schema.optionalKey(Schema.String),
+  /** See `contains`. A node of 0.11.0 ignores it. */
+  search: Schema.optionalKey(Schema.String)
 })
 export type Filter = typeof Filter.Type
 
@@ -65,13 +67,28 @@ export type Filter = typeof Filter.Type
 export const parseStatus = (text: string): string | undefined =>
   /^[1-5](?:\d\d|xx)$/i.test(text) ? text.replace(/xx/i, "") : undefined
 
+export const maxSearchLength = 200
+
+/** Whether a line's text, a field's value or a request's path contains `search`, in any case. Every line contains an
+ * absent one. */
+export const contains = (
+  { fields = {}, request, text }: Pick<Line, "fields" | "request" | "text">,
+  search: string | undefined
+): boolean => {
+  if (search === undefined) return true
+
+  const wanted = search.toLowerCase()
+  return [request?.path ?? text, ...Object.values(fields)].some((each) => each.toLowerCase().includes(wanted))
+}
+
 export const matches = (filter: Filter, line: Line): boolean =>
   (filter.status === undefined || (line.request !== undefined && `${line.request.status}`.startsWith(filter.status))) &&
   (filter.function === undefined || line.function === filter.function) &&
   (filter.functions === undefined || filter.functions.includes(line.function ?? "")) &&
   (filter.callId === undefined || line.callId === filter.callId) &&
   (filter.since === undefined || line.at >= filter.since) &&
-  (filter.level === undefined || levels.indexOf(line.level) >= levels.indexOf(filter.level))
+  (filter.level === undefined || levels.indexOf(line.level) >= levels.indexOf(filter.level)) &&
+  contains(line, filter.search)
 
 /** Orders lines by time. Lines from one process that have the same timestamp stay in the order they were written. */
 export const byTime = (a: Line, b: Line): number =>

@@ -80,8 +80,8 @@ const recall = Effect.fnUntraced(function*(
   filter: Line.Filter,
   size: number
 ) {
-  const { callId, since, status } = filter
-  const isSearch = size > 0 && ((since ?? callId ?? status) !== undefined || isSevere(filter.level))
+  const { callId, search, since, status } = filter
+  const isSearch = size > 0 && ((since ?? callId ?? status ?? search) !== undefined || isSevere(filter.level))
   const saved = isSearch && archive !== undefined ? yield* archive.read(filter) : undefined
   const { lists: own, next } = journal.kept(filter.function)
   if (size === 0) return { lines: [], first: { lines: [], next, lost: 0 } }

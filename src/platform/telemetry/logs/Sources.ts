@@ -9,7 +9,7 @@ import type * as ClusterView from "../../../library/cluster/state/ClusterView.ts
 import type * as Peers from "../../../library/peers/Peers.ts"
 import { isActive } from "../../../library/swim/Member.ts"
 import * as Event from "./Event.ts"
-import type * as Line from "./Line.ts"
+import * as Line from "./Line.ts"
 import { LogRpc } from "./LogRpc.ts"
 import { type Batch, LogStore } from "./LogStore.ts"
 
@@ -30,11 +30,14 @@ const reasonOf = (cause: Cause.Cause<unknown>): string =>
 export const make = Effect.gen(function*() {
   const logStore = yield* LogStore
   const { connect } = yield* PeerClient.make(LogRpc)
+  /** Applies the filter again, because a peer ignores the conditions that its release does not know. */
   const remote = <E>(
     member: ClusterView.MemberView,
+    filter: Line.Filter,
     use: (client: Client) => Stream.Stream<Batch, E>
   ): Stream.Stream<Batch, string> =>
     Stream.unwrap(Effect.map(connect({ member }), use)).pipe(
+      Stream.map((batch) => ({ ...batch, lines: batch.lines.filter((line) => Line.matches(filter, line)) })),
       Stream.catchCause((cause) => Stream.fail(reasonOf(cause)))
     )
 
@@ -45,11 +48,11 @@ export const make = Effect.gen(function*() {
       history: (filter, size) =>
         member.id === self
           ? logStore.history(filter, size)
-          : remote(member, (_) => _.LogHistory({ filter, size })),
+          : remote(member, filter, (_) => _.LogHistory({ filter, size })),
       follow: (filter, from) =>
         member.id === self
           ? Stream.mapError(logStore.follow(filter, from), () => "has too many clients following its logs")
-          : remote(member, (_) => _.LogFollow({ filter, from }))
+          : remote(member, filter, (_) => _.LogFollow({ filter, from }))
     }))
 })
 

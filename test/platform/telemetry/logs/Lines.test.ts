@@ -18,6 +18,28 @@ const line = (node: string, seq: number, at: number, more: Partial<Line.Line> = 
 })
 const texts = (lines: ReadonlyArray<Line.Line>): string => lines.map(({ text }) => text).join(" ")
 
+describe("a search", () => {
+  const request = { client: "", host: "shop.test", method: "GET", path: "/Cart/7", status: 500, bytes: 0, durationMs: 1 }
+  const lines = [
+    line("a", 1, 1, { text: "Carte REFUSÉE (a.*b)" }),
+    line("a", 2, 2, { text: "job failed", fields: { cause: "Error: Timeout" } }),
+    line("a", 3, 3, { text: "", request })
+  ]
+
+  it.each([
+    ["refusée", [1]],
+    ["(A.*B", [1]],
+    ["c.*e", []],
+    ["timeout", [2]],
+    ["cause", []],
+    ["/cart/", [3]],
+    ["shop.test", []],
+    ["CART", [1, 3]]
+  ])("for %s finds the lines %j", (search, expected) => {
+    assert.deepStrictEqual(Line.select([lines], { search }, 10_000).lines.map(({ seq }) => seq), expected)
+  })
+})
+
 describe("Line.select", () => {
   it("matches a full sort followed by truncation", () => {
     for (let seed = 1; seed <= 100; seed++) {
