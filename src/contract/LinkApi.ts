@@ -39,7 +39,7 @@ export interface ControlApi {
   /** Runs a scheduled command, on the node that has the function's volume if there is one. */
   readonly command: Request<TaskLink.Run, TaskLink.Exit>
   readonly offerJob: Request<JobLink.Offer, JobLink.Refusal | JobLink.Receipt>
-  readonly cancelJob: Request<JobLink.Cancellation, JobLink.Refusal | JobLink.Cancelled>
+  readonly cancelJob: Request<JobLink.Cancellation, JobLink.Refusal | JobLink.Forbidden | JobLink.Cancelled>
   /** Always responds. It retries by itself while the store's holders change, and applies a write at most once. */
   readonly kv: Request<KvLink.Operation, KvLink.Result | KvLink.Oversized>
   /** Waits until it has news, or is canceled. */

@@ -162,11 +162,19 @@ const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name:
   }
   const session = yield* Session
   const { filter, route } = actions[action]
+  let refused: { readonly count: number; readonly message: string } | undefined
   const changeOne = Effect.fnUntraced(function*({ id }: JobSchemas.Job) {
     const request = AdminRequest.make(route, { params: { id } })
     const reply = yield* Client.call(server, request)
-    if (reply.status === 409) return 0 // The job's state changed after it was listed.
-    return yield* Effect.as(Client.ensureSuccess(server, request, reply), 1)
+    const changed = Effect.as(Client.ensureSuccess(server, request, reply), 1)
+    if (reply.status !== 409) return yield* changed
+
+    // The job belongs to a workflow, or its state changed after it was listed.
+    return yield* Effect.catch(changed, ({ message }) =>
+      Effect.sync(() => {
+        refused = { count: (refused?.count ?? 0) + 1, message }
+        return 0
+      }))
   })
   let count = 0
   for (let after: string | undefined;;) {
@@ -177,10 +185,13 @@ const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name:
     const jobs = yield* (yield* AdminClient.parse(server, request, reply)).read(Listing)
     for (const changed of yield* Effect.forEach(jobs, changeOne, { concurrency: 8 })) count += changed
     const next = reply.headers["x-shoal-next"]
-    if (next === undefined) return count
+    if (next === undefined) break
     after = decodeURIComponent(String(next))
     yield* session.printError(`${actions[action].done} ${count} jobs so far\n`)
   }
+
+  if (refused !== undefined) yield* session.printError(`shoal: skipped ${refused.count}: ${refused.message}\n`)
+  return count
 })
 
 export const change = Effect.fn("Jobs.change")(function*(

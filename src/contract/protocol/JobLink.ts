@@ -75,6 +75,12 @@ export interface Cancelled {
   readonly state: JobState | null
 }
 
+/** The job may not be cancelled, and nothing was changed. */
+export interface Forbidden {
+  readonly reason: "forbidden"
+  readonly message: string
+}
+
 export interface Refusal {
   readonly reason: "no-capacity" | "body-too-large" | "unavailable"
   readonly message: string

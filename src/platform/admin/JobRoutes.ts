@@ -1,4 +1,5 @@
 /** The admin routes for listing, retrying and cancelling jobs. */
+import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
@@ -58,15 +59,11 @@ const parseFilter = Effect.fnUntraced(function*({ query }: RouteRequest<"jobs.li
 
 const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "cancel", request: JobRequest) {
   const found = yield* find(store, request)
-  const { id, queue } = found
-  // Releasing a held job lets its execution continue, and a dead one no longer moves its execution.
-  const isAllowed = found.state === "dead" || (found.held === true && action === "retry")
-  if (WorkflowJobs.isOne(found) && !isAllowed) {
-    const remedy = found.held === true ? "release it, which is safe" : `see \`shoal workflows list ${queue}\``
-    return yield* AdminError.of(
-      "job-state",
-      `cannot ${action} job ${id} because it belongs to a workflow execution; ${remedy}`
-    )
+  const { id } = found
+  // Retrying a dead or held job lets its execution continue. Cancelling one would leave it stranded without a trace.
+  const isRemedy = action === "retry" && !WorkflowJobs.isHidden(found)
+  if (WorkflowJobs.isOne(found) && !isRemedy) {
+    return yield* AdminError.of("job-state", WorkflowJobs.explainRefusal(action, found))
   }
 
   const { changed, isUnconfirmed, job } = yield* orNoJob(id, store[action](id))
@@ -80,13 +77,17 @@ const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "canc
 })
 
 export const make = (store: Store, isRemoved: (name: string) => boolean): Handlers => ({
-  "jobs.queues": ({ grant }) =>
-    Effect.map(
-      JobView.readQueues(store),
-      (all) =>
-        all.filter((queue) => Grant.covers(grant, "functions", queue.function))
-          .filter((queue) => queue.waiting + queue.running + queue.dead > 0 || !isRemoved(queue.function))
-    ),
+  "jobs.queues": Effect.fnUntraced(function*({ grant, query }) {
+    const workflows = query.get("workflows") ?? "false"
+    if (workflows !== "true" && workflows !== "false") {
+      return yield* badRequest("the `workflows` parameter must be true or false")
+    }
+
+    const all = yield* store.counts("cluster")
+    return JobView.queues(workflows === "true" ? all : JobView.withoutHidden(all), yield* Clock.currentTimeMillis)
+      .filter((queue) => Grant.covers(grant, "functions", queue.function))
+      .filter((queue) => queue.waiting + queue.running + queue.dead > 0 || !isRemoved(queue.function))
+  }),
   "jobs.list": Effect.fnUntraced(function*(request) {
     const filter = yield* parseFilter(request)
     const items = yield* store.list(filter)

@@ -379,8 +379,11 @@ const job = { id: Schema.String }
 
 /** Endpoints for background jobs. Jobs are created with `POST /async-function/NAME`. */
 export class JobsGroup extends HttpApiGroup.make("jobs").add(
-  HttpApiEndpoint.get("queues", "/system/queues", { success: Schema.Array(JobSchemas.Queue), error })
-    .annotateMerge(summary("Count each function's jobs by state", { access: ["read", "inHandler"] })),
+  HttpApiEndpoint.get("queues", "/system/queues", {
+    query: JobSchemas.queueFilter,
+    success: Schema.Array(JobSchemas.Queue),
+    error
+  }).annotateMerge(summary("Count each function's jobs by state", { access: ["read", "inHandler"] })),
   HttpApiEndpoint.get("list", "/system/jobs", {
     query: { ...query, ...JobSchemas.filter },
     success: paged(JobSchemas.Job),

@@ -13,7 +13,7 @@ export const Job = Schema.Struct({
   updatedAt: Schema.String,
   /** When the next attempt is due. Null unless the job is waiting. */
   runAt: Schema.NullOr(Schema.String),
-  /** The error from the most recent failed attempt. */
+  /** Why the most recent failed attempt failed: the first line of its exception, or else its status or reason. */
   error: Schema.NullOr(Schema.String),
   /** The node that owns the job. Null for jobs in PostgreSQL. */
   node: Schema.NullOr(Schema.String),
@@ -54,6 +54,11 @@ export const Queue = Schema.Struct({
   lagMs: Schema.Finite
 })
 export type Queue = typeof Queue.Type
+
+export const queueFilter = {
+  /** Also counts the jobs that workflows run for themselves. By default, only their dead and held ones count. */
+  workflows: Schema.optionalKey(Schema.Literals(["true", "false"]))
+}
 
 export const defaultLimit = 50
 

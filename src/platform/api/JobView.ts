@@ -6,6 +6,7 @@ import * as Result from "effect/Result"
 import * as JobLink from "../../contract/protocol/JobLink.ts"
 import type * as Job from "../jobs/store/Job.ts"
 import type { JobStore, JobStoreError, StoredJob } from "../jobs/store/JobStore.ts"
+import * as WorkflowJobs from "../jobs/store/WorkflowJobs.ts"
 import type * as JobSchemas from "./JobSchemas.ts"
 import { iso } from "./RolloutView.ts"
 
@@ -39,7 +40,7 @@ export const summarize = (job: Job.Job): JobSchemas.Job => ({
   createdAt: iso(job.createdAt),
   updatedAt: iso(job.updatedAt),
   runAt: job.state === "waiting" ? iso(job.runAt) : null,
-  error: job.error ?? null,
+  error: WorkflowJobs.errorOf(job) ?? null,
   node: job.node ?? null,
   ...(job.held === true && { held: true })
 })
@@ -69,12 +70,26 @@ export const detail = (job: StoredJob): JobSchemas.Detail => {
 }
 
 export const queues = (counts: ReadonlyArray<Job.Counts>, now: number): ReadonlyArray<JobSchemas.Queue> =>
-  counts.map(({ held = 0, nextRunAt = now, queue, ...states }) => ({
+  counts.map(({ held = 0, hidden: _, nextRunAt = now, queue, ...states }) => ({
     function: queue,
     ...states,
     ...(held > 0 && { held }),
     lagMs: Math.max(0, now - nextRunAt)
   })).sort((a, b) => a.function < b.function ? -1 : 1)
 
+/** Subtracts the jobs that a listing hides, and omits the queues that have no others. */
+export const withoutHidden = (all: ReadonlyArray<Job.Counts>): ReadonlyArray<Job.Counts> =>
+  all.flatMap(({ hidden, ...counts }) => {
+    if (hidden === undefined) return counts
+
+    const waiting = counts.waiting - hidden.waiting
+    const running = counts.running - hidden.running
+    const succeeded = counts.succeeded - hidden.succeeded
+    const cancelled = counts.cancelled - hidden.cancelled
+    if (waiting + running + succeeded + cancelled + counts.dead + (counts.held ?? 0) === 0) return []
+    return { ...counts, waiting, running, succeeded, cancelled, nextRunAt: waiting > 0 ? counts.nextRunAt : undefined }
+  })
+
+/** Includes the workflows' own jobs. */
 export const readQueues = (store: JobStore["Service"]): Effect.Effect<ReadonlyArray<JobSchemas.Queue>, JobStoreError> =>
   Effect.zipWith(store.counts("cluster"), Clock.currentTimeMillis, queues)

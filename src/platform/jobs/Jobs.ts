@@ -55,13 +55,15 @@ const inspect = (store: JobStore["Service"], id: string): Effect.Effect<JobLink.
 const cancel = Effect.fnUntraced(function*(
   store: JobStore["Service"],
   { function: name, id, isFromInstance }: JobLink.Cancellation
-): Effect.fn.Return<JobLink.Cancelled, JobStoreError> {
+): Effect.fn.Return<JobLink.Cancelled | JobLink.Forbidden, JobStoreError> {
   const before = Option.getOrUndefined(yield* store.get(id))
   if (before?.queue !== name) return { state: null }
 
   // An engine cancels only a timer that has not fired. Until then, nothing reveals the job's ID to other code.
-  const isDisarm = isFromInstance && before.attempts === 0
-  if (WorkflowJobs.isOne(before) && !isDisarm) return { state: null }
+  if (WorkflowJobs.isOne(before)) {
+    if (!isFromInstance) return { reason: "forbidden", message: WorkflowJobs.explainRefusal("cancel", before) }
+    if (before.attempts > 0) return { state: null }
+  }
 
   const change = Option.getOrUndefined(yield* store.cancel(id))
   if (change?.changed !== true) return { state: change?.job.state ?? null }

@@ -1,4 +1,5 @@
 import { describe, expect, it } from "@effect/vitest"
+import * as Duration from "effect/Duration"
 import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as TestClock from "effect/testing/TestClock"
@@ -9,7 +10,7 @@ import * as AdminRouter from "../../../src/platform/api/AdminRouter.ts"
 import * as Findings from "../../../src/platform/health/doctor/Findings.ts"
 import * as JobCheck from "../../../src/platform/health/doctor/JobCheck.ts"
 import * as EmbeddedStore from "../../../src/platform/jobs/store/EmbeddedStore.ts"
-import { JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
+import { AttemptFailed, JobStore } from "../../../src/platform/jobs/store/JobStore.ts"
 
 const setUp = Effect.gen(function*() {
   const store = yield* JobStore
@@ -31,6 +32,11 @@ const setUp = Effect.gen(function*() {
     })
   return { add, ask, store }
 })
+
+const take = (store: JobStore["Service"]) =>
+  store.take({ name: "work", maxAttempts: 1, retryDelay: () => Effect.succeed(Duration.zero) })
+
+const refusal = { reason: "job-state", message: expect.stringContaining("`shoal workflows cancel ID`") }
 
 describe("the job routes", () => {
   it.effect("page through jobs, newest first, and reject invalid filters", () =>
@@ -69,9 +75,44 @@ describe("the job routes", () => {
       yield* add("timer", { url: WorkflowJob.path })
       expect((yield* ask("/system/jobs")).json).toMatchObject([{ id: "mail" }])
       for (const action of ["cancel", "retry"]) {
-        expect((yield* ask(`/system/jobs/timer/${action}`, "POST")).json).toMatchObject({ reason: "job-state" })
+        expect((yield* ask(`/system/jobs/timer/${action}`, "POST")).json).toMatchObject(refusal)
       }
       expect((yield* ask("/system/jobs/timer")).json).toMatchObject({ state: "waiting" })
+    }).pipe(Effect.provide(EmbeddedStore.layerMemory)))
+
+  it.effect("count a workflow's jobs only on request, although the doctor sees them", () =>
+    Effect.gen(function*() {
+      const { add, ask, store } = yield* setUp
+      for (const id of ["fired", "timer"]) yield* add(id, { url: WorkflowJob.path })
+      yield* Effect.scoped(take(store))
+      yield* TestClock.adjust("6 minutes")
+
+      expect([(yield* ask("/system/queues")).json, (yield* ask("/system/jobs")).json]).toEqual([[], []])
+      expect((yield* ask("/system/jobs/fired")).json).toMatchObject({ state: "succeeded", error: null })
+      const none = { function: "work", waiting: 0, running: 0, succeeded: 0, dead: 0, cancelled: 0, lagMs: 0 }
+      expect((yield* ask("/system/queues?workflows=true")).json)
+        .toEqual([{ ...none, waiting: 1, succeeded: 1, lagMs: 360_000 }])
+      expect(Findings.of(yield* JobCheck.examine(store, () => false))).toMatchObject([{ isWell: false }])
+
+      yield* add("mail")
+      yield* store.cancel("mail")
+      expect((yield* ask("/system/queues")).json).toEqual([{ ...none, cancelled: 1 }])
+      expect((yield* ask("/system/queues?workflows=1")).status).toBe(400)
+    }).pipe(Effect.provide(EmbeddedStore.layerMemory)))
+
+  it.effect("show a workflow's dead job, which can be retried but not cancelled", () =>
+    Effect.gen(function*() {
+      const { add, ask, store } = yield* setUp
+      yield* add("timer", { url: WorkflowJob.path })
+      const failure = new AttemptFailed({ message: "gone", final: true })
+      yield* Effect.exit(Effect.scoped(Effect.andThen(take(store), Effect.fail(failure))))
+      yield* TestClock.adjust("1 second")
+
+      expect((yield* ask("/system/queues")).json).toMatchObject([{ dead: 1 }])
+      expect((yield* ask("/system/jobs")).json).toMatchObject([{ id: "timer", error: "gone" }])
+      expect((yield* ask("/system/jobs/timer/cancel", "POST")).json).toMatchObject(refusal)
+      expect((yield* ask("/system/jobs/timer/retry", "POST")).json).toMatchObject({ state: "waiting" })
+      expect((yield* ask("/system/jobs")).json).toEqual([])
     }).pipe(Effect.provide(EmbeddedStore.layerMemory)))
 
   it.effect("hide everything in a request that may be a credential", () =>

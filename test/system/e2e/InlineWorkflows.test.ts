@@ -46,7 +46,7 @@ const expectStatus = (name: string, id: string, expected: object) =>
   expect.poll(() => witness().json(`/function/${name}/status/${id}`), { timeout }).toEqual(expected)
 
 const countJobs = async (name: string): Promise<number> => {
-  const queues = await witness().json<ReadonlyArray<Record<string, number | string>>>("/system/queues")
+  const queues = await witness().json<ReadonlyArray<Record<string, number | string>>>("/system/queues?workflows=true")
   const queue = queues.find((each) => each["function"] === name)
   return ["waiting", "running", "succeeded"].reduce((sum, state) => sum + Number(queue?.[state] ?? 0), 0)
 }

@@ -118,9 +118,11 @@ it("neither lists nor cancels a timer's job", async () => {
   await expect.poll(async () => (await post("/place")).status).toBe(200)
   await expectOrder("waiting")
 
-  expect(await node().json("/system/jobs?state=waiting")).toEqual([])
+  for (const each of site.cluster.alive) {
+    expect([await each.json("/system/jobs"), await each.json("/system/queues")]).toEqual([[], []])
+  }
   expect(await site.run("jobs", "cancel", "orders", "--all")).toContain("cancelled 0 waiting jobs")
-  await expect.poll(() => node().json("/system/queues")).toMatchObject([{ waiting: 1, cancelled: 0 }])
+  await expect.poll(() => node().json("/system/queues?workflows=true")).toMatchObject([{ waiting: 1, cancelled: 0 }])
 })
 
 it("stops a function's deploy, update or rollback that would strand an execution", async () => {
@@ -158,7 +160,7 @@ it("finishes the execution, whose engine cancels its timer", async () => {
   await site.run("deploy", write(toCode()).alone)
   await post("/pay")
   await expectOrder("succeeded")
-  await expect.poll(() => node().json("/system/queues")).toMatchObject([{ waiting: 0, cancelled: 1 }])
+  await expect.poll(() => node().json("/system/queues?workflows=true")).toMatchObject([{ waiting: 0, cancelled: 1 }])
 })
 
 it("does not let a token cancel a workflow's job by its ID", async () => {

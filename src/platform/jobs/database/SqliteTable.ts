@@ -44,6 +44,9 @@ const isWorkflow = `instr(substr(element, 1, ${WorkflowJobs.searchLength}), '${W
 /** Lets a listing skip workflows' jobs without reading any element. It is no part of the format either. */
 const workflowIndex = `CREATE INDEX IF NOT EXISTS workflow_elements ON elements (seq) WHERE ${isWorkflow}`
 
+const isWorkflowJob = `((state = 'succeeded' AND error IS '${WorkflowJobs.successMark}') OR EXISTS (
+  SELECT 1 FROM elements INDEXED BY workflow_elements WHERE elements.seq = jobs.seq AND ${isWorkflow}))`
+
 const columns = "id, queue, state, attempts, created_at, updated_at, run_at, error, holders, generation, term, revision"
 const select = `SELECT ${columns} FROM jobs`
 const written = [...columns.split(", "), "owner"]
@@ -51,6 +54,7 @@ const written = [...columns.split(", "), "owner"]
 const statements = {
   get: `${select} WHERE id = ?`,
   element: "SELECT element FROM jobs JOIN elements USING (seq) WHERE id = ?",
+  isWorkflow: `SELECT 1 FROM jobs WHERE id = ? AND ${isWorkflowJob}`,
   put: `INSERT INTO jobs (${written.join()}) VALUES (${written.map(() => "?").join()})
     ON CONFLICT (id) DO UPDATE SET ${written.slice(1).map((name) => `${name} = excluded.${name}`).join()}`,
   putElement: "REPLACE INTO elements VALUES ((SELECT seq FROM jobs WHERE id = ?), ?)",
@@ -62,8 +66,7 @@ const statements = {
   select: `${select} INDEXED BY jobs_by_state
     WHERE queue = :queue AND state = :state AND created_at <= :time AND (created_at < :time OR id < :id)
       AND substr(id, 1, length(:prefix)) = :prefix AND holders IN (SELECT value FROM json_each(:groups))
-      AND NOT (:hides AND EXISTS (
-        SELECT 1 FROM elements INDEXED BY workflow_elements WHERE elements.seq = jobs.seq AND ${isWorkflow}))
+      AND NOT (:hides AND ${isWorkflowJob})
     ORDER BY created_at DESC, id DESC LIMIT :limit`,
   olderThan: `${select} INDEXED BY jobs_by_state
     WHERE queue = :queue AND state = :state AND created_at <= :time AND updated_at <= :time
@@ -73,7 +76,7 @@ const statements = {
     ORDER BY run_at - updated_at LIMIT :limit`,
   seenAt: "SELECT seen_at FROM presence",
   setSeenAt: "REPLACE INTO presence VALUES (1, ?)",
-  totals: "SELECT holders, queue, state, count(*) AS count FROM jobs GROUP BY queue, state, holders"
+  totals: `SELECT holders, queue, state, count(*), sum(${isWorkflowJob}) FROM jobs GROUP BY queue, state, holders`
 }
 
 /** Reads a row of `columns`. Rows are arrays because SQLite builds them much faster than objects. */
@@ -148,6 +151,7 @@ export const make = (database: DatabaseSync, dir: string): SqliteTable => {
       return row && toRecord(row)
     },
     element: (id) => toElement(sql("element").get(id)),
+    isWorkflow: (id) => sql("isWorkflow").get(id) !== undefined,
     put: (record) => {
       const { attempts, createdAt, element, error = null, holders: [owner = ""], id, queue, runAt, state } = record
       const version = [JobRecord.groupOf(record), record.generation, record.term, record.revision]
@@ -176,7 +180,8 @@ export const make = (database: DatabaseSync, dir: string): SqliteTable => {
         group: row[0] as string,
         queue: row[1] as string,
         state: row[2] as Job.State,
-        count: row[3] as number
+        count: row[3] as number,
+        workflows: row[4] as number
       })),
     hasRoom: () => (freeBytes ??= measure(dir)) > reserveBytes,
     transact: (body, sync = true) => {

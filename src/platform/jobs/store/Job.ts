@@ -44,6 +44,15 @@ export type Filter = typeof Filter.Type
 
 export const maxListed = 1000
 
+/** The number of a workflow's own jobs in each state that hides them. See `WorkflowJobs.isHidden`. */
+export const Hidden = Schema.Struct({
+  waiting: Schema.Finite,
+  running: Schema.Finite,
+  succeeded: Schema.Finite,
+  cancelled: Schema.Finite
+})
+export type Hidden = typeof Hidden.Type
+
 /** The number of jobs in each state in one queue. */
 export const Counts = Schema.Struct({
   queue: Schema.String,
@@ -54,6 +63,8 @@ export const Counts = Schema.Struct({
   cancelled: Schema.Finite,
   /** Held jobs are not counted as waiting. */
   held: Schema.optional(Schema.Finite),
+  /** The part of these counts that users do not see. Absent if there is none, and from a node of 0.11.0. */
+  hidden: Schema.optional(Hidden),
   /** The earliest `runAt` of the waiting jobs, which is in the future if all of them are delayed. */
   nextRunAt: Schema.optional(Schema.Finite)
 })

@@ -11,6 +11,8 @@ export interface Total {
   readonly queue: string
   readonly state: Job.State
   readonly count: number
+  /** How many of them are a workflow's own jobs. */
+  readonly workflows: number
 }
 
 export interface Selection extends Pick<Job.Filter, "after" | "hidesWorkflows" | "idPrefix" | "limit"> {
@@ -23,6 +25,8 @@ export interface Selection extends Pick<Job.Filter, "after" | "hidesWorkflows" |
 export interface JobTable {
   readonly get: (id: string) => Record | undefined
   readonly element: (id: string) => string | undefined
+  /** Whether a stored job is a workflow's own. It does not read the element. */
+  readonly isWorkflow: (id: string) => boolean
   /** Inserts or replaces a record. If the record has no element, the stored element is kept. The element is deleted
    * once the job has succeeded. */
   readonly put: (record: Record) => void
@@ -54,7 +58,12 @@ export const makeMemory = (): JobTable => {
   const elements = new Map<string, string>()
   let seenAt = 0
   const where = (matches: (record: Record) => boolean) => [...records.values()].filter(matches)
+  const isWorkflow = (id: string): boolean => {
+    const record = records.get(id)
+    return record !== undefined && (WorkflowJobs.isMarked(record) || WorkflowJobs.isElement(elements.get(id)))
+  }
   return {
+    isWorkflow,
     get: (id) => records.get(id),
     element: (id) => elements.get(id),
     put: (record) => {
@@ -75,7 +84,7 @@ export const makeMemory = (): JobTable => {
     select: ({ after, groups, hidesWorkflows, idPrefix = "", limit, queue, state }) =>
       where((one) =>
         one.state === state && one.queue === queue && one.id.startsWith(idPrefix) &&
-        !(hidesWorkflows === true && WorkflowJobs.isElement(elements.get(one.id))) &&
+        !(hidesWorkflows === true && isWorkflow(one.id)) &&
         groups.includes(JobRecord.groupOf(one)) && (after === undefined || JobRecord.newestFirst(after, one) < 0)
       ).sort(JobRecord.newestFirst).slice(0, limit),
     olderThan: ({ limit, queue, state, time }) =>
@@ -91,7 +100,8 @@ export const makeMemory = (): JobTable => {
         group: JobRecord.groupOf(one),
         queue: one.queue,
         state: one.state,
-        count: 1
+        count: 1,
+        workflows: Number(isWorkflow(one.id))
       })),
     hasRoom: () => true
   }

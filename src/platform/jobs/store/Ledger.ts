@@ -44,6 +44,8 @@ export type Command = readonly [operation: Operation, input: unknown]
 
 export const execute = (ledger: Ledger, [operation, input]: Command): unknown => ledger[operation](input as never)
 
+const keyOf = (group: string, { queue, state }: Pick<Total, "queue" | "state">): string => `${state} ${group} ${queue}`
+
 export class Ledger {
   readonly #table: JobTable
   readonly #options: Options
@@ -61,33 +63,46 @@ export class Ledger {
   }
 
   #count(change: Total): void {
-    const key = `${change.state} ${change.group} ${change.queue}`
-    const count = (this.#totals.get(key)?.count ?? 0) + change.count
+    const key = keyOf(change.group, change)
+    const before = this.#totals.get(key)
+    const count = (before?.count ?? 0) + change.count
     if (count === 0) this.#totals.delete(key)
-    else this.#totals.set(key, { ...change, count })
+    else this.#totals.set(key, { ...change, count, workflows: (before?.workflows ?? 0) + change.workflows })
     if (JobRecord.isPending(change)) this.#pending += change.count
   }
 
-  #tally(record: Record, count: number): void {
-    this.#count({ group: JobRecord.groupOf(record), queue: record.queue, state: record.state, count })
+  #tally(record: Record, count: number, isWorkflow: boolean): void {
+    const { queue, state } = record
+    this.#count({ group: JobRecord.groupOf(record), queue, state, count, workflows: isWorkflow ? count : 0 })
   }
 
-  #put(before: Record | undefined, after: Record): Record {
+  /** Asks the table about a stored job only if its total has both kinds. */
+  #isWorkflow(stored: Record): boolean {
+    const { count, workflows = 0 } = this.#totals.get(keyOf(JobRecord.groupOf(stored), stored)) ?? {}
+    return workflows > 0 && (workflows === count || this.#table.isWorkflow(stored.id))
+  }
+
+  #put(before: Record | undefined, next: Record): Record {
+    const wasWorkflow = before !== undefined && this.#isWorkflow(before)
+    const isWorkflow = WorkflowJobs.isMarked(next) ||
+      (next.element === undefined ? wasWorkflow : WorkflowJobs.isElement(next.element))
+    const after = isWorkflow && next.state === "succeeded" ? { ...next, error: WorkflowJobs.successMark } : next
+
     this.#table.put(after)
     if (this.#isRunningHere(after)) this.#running.set(after.id, JobRecord.withoutElement(after))
     else this.#running.delete(after.id)
     if (after.state === "waiting" && after.holders[0] === this.#options.self && after.updatedAt > this.#latest.at) {
       this.#latest = { at: after.updatedAt, elapsedMs: 0 }
     }
-    if (before !== undefined) this.#tally(before, -1)
-    this.#tally(after, 1)
+    if (before !== undefined) this.#tally(before, -1, wasWorkflow)
+    this.#tally(after, 1, isWorkflow)
     return after
   }
 
   #remove(record: Record): void {
+    this.#tally(record, -1, this.#isWorkflow(record))
     this.#table.remove(record.id)
     this.#running.delete(record.id)
-    this.#tally(record, -1)
   }
 
   #withElement(record: Record): Record {
@@ -278,11 +293,12 @@ export class Ledger {
     const { after, idPrefix, limit } = filter
     let newest: Array<Record> = []
     const seen = new Set<string>()
-    for (const { queue, state } of this.#totals.values()) {
+    for (const { count, queue, state, workflows } of this.#totals.values()) {
       if ((filter.queue ?? queue) !== queue || filter.states?.includes(state) === false) continue
-      if (seen.has(`${state} ${queue}`)) continue
-      seen.add(`${state} ${queue}`)
       const hidesWorkflows = filter.hidesWorkflows === true && WorkflowJobs.isHidden({ state, held: filter.held })
+      // The table would have to read every hidden job to find that there is no other.
+      if ((hidesWorkflows && workflows === count) || seen.has(`${state} ${queue}`)) continue
+      seen.add(`${state} ${queue}`)
       const found = this.#table.select({ queue, state, groups, after, hidesWorkflows, idPrefix, limit })
       newest = newest.concat(found).sort(JobRecord.newestFirst).slice(0, limit)
     }
@@ -291,11 +307,11 @@ export class Ledger {
 
   /** Returns one entry for each queue and state in each group. */
   counts(groups: ReadonlyArray<string>): Array<Job.Counts> {
-    return this.totals().filter(({ group }) => groups.includes(group)).map(({ count, group, queue, state }) => {
+    return this.totals().filter(({ group }) => groups.includes(group)).map(({ count, group, queue, state, workflows }) => {
       const [next] = state === "waiting" ? this.#table.waiting({ owner: this.#options.self, queue, limit: 1 }) : []
       const none = { waiting: 0, running: 0, succeeded: 0, dead: 0, cancelled: 0 }
       if (JobRecord.isHeld({ holders: JobRecord.holdersOf(group) })) return { queue, ...none, held: count }
-      return { queue, ...none, [state]: count, nextRunAt: next?.runAt }
+      return { queue, ...none, [state]: count, ...WorkflowJobs.countHidden(state, workflows), nextRunAt: next?.runAt }
     })
   }
 

@@ -20,7 +20,14 @@ const toJob = ({ error, ...job }: Row): Job.Job => ({ ...job, error: error ?? un
 
 const none = { waiting: 0, running: 0, succeeded: 0, dead: 0, cancelled: 0 }
 
+/** An escape string means the same whatever `standard_conforming_strings` is. */
+const quote = (text: string): string => `E'${text.replace(/['\\]/g, "\\$&")}'`
+
 const millis = (column: string): string => `floor(extract(epoch FROM ${column}) * 1000)::float8`
+
+/** Never null. */
+const isWorkflow = `(CASE WHEN state = 'completed' THEN last_failure IS NOT DISTINCT FROM '${WorkflowJobs.successMark}'
+  ELSE strpos(substr(element, 1, ${WorkflowJobs.searchLength}), ${quote(WorkflowJobs.marker)}) > 0 END)`
 
 const indexes = { created: "(created_at)", expiry: "(state, updated_at) WHERE state <> 'pending'" }
 
@@ -75,7 +82,8 @@ const makeChanges = (sql: SqlClient, columns: string, state: string) => {
   const assignments = (outcome: Outcome) => {
     switch (outcome._tag) {
       case "Succeeded":
-        return sql`state = 'completed', element = 'null'`
+        return sql`state = 'completed', element = 'null',
+          last_failure = CASE WHEN ${sql.literal(isWorkflow)} THEN ${WorkflowJobs.successMark} ELSE last_failure END`
       case "Dead":
         return sql`state = 'failed', last_failure = ${outcome.error}`
       case "Failed":
@@ -143,10 +151,7 @@ export const make = (sql: SqlClient, lockSeconds: number) => {
         queue !== undefined && sql`queue_name = ${queue}`,
         states !== undefined && sql`${sql.literal(state)} = ANY(string_to_array(${states.join()}, ','))`,
         idPrefix !== undefined && sql`starts_with(id, ${idPrefix})`,
-        hidesWorkflows === true && sql`(${sql.literal(state)} = 'dead'
-          OR strpos(substr(element, 1, ${
-            sql.literal(String(WorkflowJobs.searchLength))
-          }), ${WorkflowJobs.marker}) = 0)`,
+        hidesWorkflows === true && sql`(state = 'failed' OR NOT ${sql.literal(isWorkflow)})`,
         after !== undefined && sql`COALESCE(
           (created_at, id) < ((SELECT min(created_at) FROM ${jobs} WHERE id = ${after.id}), ${after.id}),
           ${created} < ${after.createdAt})`
@@ -158,15 +163,17 @@ export const make = (sql: SqlClient, lockSeconds: number) => {
       )
     },
     counts: Effect.map(
-      sql<{ queue: string; state: Job.State; count: number; runAt: number }>`
+      sql<{ queue: string; state: Job.State; count: number; workflows: number; runAt: number }>`
         SELECT queue_name AS queue, ${sql.literal(state)} AS state, count(*)::float8 AS count,
+          (count(*) FILTER (WHERE ${sql.literal(isWorkflow)}))::float8 AS workflows,
           ${sql.literal(millis("min(visible_at)"))} AS "runAt"
         FROM ${jobs} GROUP BY 1, 2`,
       (rows) =>
-        StoreRules.sum(rows.map(({ count, queue, runAt, state }) => ({
+        StoreRules.sum(rows.map(({ count, queue, runAt, state, workflows }) => ({
           queue,
           ...none,
           [state]: count,
+          ...WorkflowJobs.countHidden(state, workflows),
           nextRunAt: state === "waiting" ? runAt : undefined
         })))
     ),

@@ -46,6 +46,14 @@ export const toOffer = (enqueue: Service["enqueue"]): Service["offer"] => (job) 
 
 export const limitOf = ({ limit }: Job.Filter): number => Math.max(0, Math.min(Math.floor(limit), Job.maxListed))
 
+const addHidden = (a: Job.Hidden | undefined, b: Job.Hidden | undefined): Job.Hidden | undefined =>
+  a === undefined || b === undefined ? a ?? b : {
+    waiting: a.waiting + b.waiting,
+    running: a.running + b.running,
+    succeeded: a.succeeded + b.succeeded,
+    cancelled: a.cancelled + b.cancelled
+  }
+
 /** Combines the entries for each queue, and sorts the result by queue name. */
 export const sum = (counts: ReadonlyArray<Job.Counts>): Array<Job.Counts> =>
   [...Map.groupBy(counts, ({ queue }) => queue).values()].map((entries) =>
@@ -57,6 +65,7 @@ export const sum = (counts: ReadonlyArray<Job.Counts>): Array<Job.Counts> =>
       dead: a.dead + b.dead,
       cancelled: a.cancelled + b.cancelled,
       ...((a.held ?? b.held) === undefined ? {} : { held: (a.held ?? 0) + (b.held ?? 0) }),
+      ...((a.hidden ?? b.hidden) === undefined ? {} : { hidden: addHidden(a.hidden, b.hidden) }),
       nextRunAt: (a.nextRunAt ?? Infinity) < (b.nextRunAt ?? Infinity) ? a.nextRunAt : b.nextRunAt
     }))
   ).sort((a, b) => a.queue < b.queue ? -1 : 1)

@@ -92,7 +92,7 @@ export class JobIntake {
     exchange.readBody(limit, (body) => this.#offer(pending, submission, body ?? new Uint8Array()))
   }
 
-  /** A cancellation is safe to repeat, so its failure is always retryable. */
+  /** A cancellation is safe to repeat, so the store's failure is always retryable. */
   #cancel({ exchange, manifest }: Submission, id: string): void {
     if (this.#cancelling >= maxPending) {
       return exchange.error("no-capacity", { message: "too many cancellations are waiting" })
@@ -103,8 +103,8 @@ export class JobIntake {
     const cancellation = { id, function: manifest.name, isFromInstance: isLocal || mayBePredecessor }
     this.#link.request("cancelJob", cancellation, { timeoutMs }, (result = timedOut) => {
       this.#cancelling--
-      if ("reason" in result) exchange.error("unavailable", { message: result.message })
-      else exchange.answer(200, "application/json", JSON.stringify({ callId: id, ...result }))
+      if ("state" in result) exchange.answer(200, "application/json", JSON.stringify({ callId: id, ...result }))
+      else exchange.error(result.reason === "forbidden" ? "forbidden" : "unavailable", { message: result.message })
     })
   }
 

@@ -5,6 +5,8 @@ import * as Scope from "effect/Scope"
 import * as Fs from "node:fs"
 import * as Os from "node:os"
 import * as Path from "node:path"
+import * as JobLink from "../../../../src/contract/protocol/JobLink.ts"
+import * as WorkflowJob from "../../../../src/contract/protocol/WorkflowJob.ts"
 import * as Problems from "../../../../src/library/actor/Problems.ts"
 import { alwaysCurrent, Trust } from "../../../../src/library/cluster/Trust.ts"
 import * as JobDatabase from "../../../../src/platform/jobs/database/JobDatabase.ts"
@@ -47,6 +49,28 @@ describe("the embedded store on SQLite", () => {
       const store = yield* open(file)
       yield* Effect.forkScoped(Effect.scoped(take(store)))
       assert.include((yield* reach(store, "poison", "dead")).error, "node stopped")
+    }))
+
+  it.live("still tells a workflow's jobs from the others after a restart", () =>
+    Effect.gen(function*() {
+      const file = yield* temporaryFile
+      const element = JobLink.encodeRequest({ url: WorkflowJob.path, headers: [], body: "" })
+      yield* withStore(
+        file,
+        Effect.fnUntraced(function*(store) {
+          for (const id of ["fired", "timer"]) yield* store.enqueue({ ...job(id), element })
+          yield* store.enqueue(job("own"))
+          yield* Effect.scoped(take(store))
+          yield* reach(store, "fired", "succeeded")
+        })
+      )
+
+      const store = yield* open(file)
+      assert.deepStrictEqual((yield* store.list({ limit: 9, hidesWorkflows: true })).map(({ id }) => id), ["own"])
+      assert.deepInclude((yield* store.counts("node"))[0], {
+        waiting: 2,
+        hidden: { waiting: 1, running: 0, succeeded: 1, cancelled: 0 }
+      })
     }))
 
   it.live("frees disk space when jobs expire", () =>

@@ -52,7 +52,7 @@ export const reach = (store: Service, id: string, state: Job.State) =>
   )
 
 export const suite = <E>(open: Effect.Effect<Service, E, Scope.Scope>): void => {
-  const test = (name: string, body: (store: Service) => Generator<Effect.Effect<unknown, object>, void, never>) =>
+  const test = (name: string, body: (store: Service) => Generator<Effect.Effect<unknown, object, Scope.Scope>, void, never>) =>
     it.live(name, () => Effect.flatMap(open, (store) => Effect.gen(() => body(store))))
 
   test("delivers jobs in order, each to one taker", function*(store) {
@@ -208,6 +208,42 @@ export const suite = <E>(open: Effect.Effect<Service, E, Scope.Scope>): void => 
     const ids = (filter: Job.Filter) => Effect.map(store.list(filter), (jobs) => jobs.map(({ id }) => id))
     assert.deepStrictEqual(yield* ids({ limit: 2, hidesWorkflows: true }), ["b-lookalike", "a-dead"])
     assert.deepStrictEqual(yield* ids({ limit: 2 }), ["d-disarmed", "c-timer"])
+  })
+
+  test("tells a workflow's jobs from the others in every state, also after they succeed", function*(store) {
+    const add = (id: string, url: string) =>
+      store.enqueue({ ...job(id), element: JobLink.encodeRequest({ url, headers: [], body: "" }) })
+    for (const state of ["succeeded", "dead", "cancelled", "running", "waiting"] as const) {
+      for (const [id, url] of [[`own-${state}`, "/"], [`flow-${state}`, WorkflowJob.path]] as const) {
+        yield* add(id, url)
+        if (state === "succeeded") yield* Effect.scoped(take(store))
+        if (state === "cancelled") yield* store.cancel(id)
+        if (state === "running") yield* take(store)
+        if (state === "dead") {
+          const failure = new AttemptFailed({ message: "gone", final: true })
+          yield* Effect.exit(Effect.scoped(Effect.andThen(take(store), Effect.fail(failure))))
+        }
+        yield* reach(store, id, state)
+      }
+    }
+
+    const paged: Array<Job.Job> = []
+    for (let page = 0; page < 4; page++) {
+      paged.push(...yield* store.list({ limit: 2, hidesWorkflows: true, after: paged.at(-1) }))
+    }
+    assert.sameMembers(paged.map(({ id }) => id), ["flow-dead", ...Job.State.literals.map((state) => `own-${state}`)])
+    assert.deepInclude((yield* store.counts("cluster"))[0], {
+      waiting: 2,
+      running: 2,
+      succeeded: 2,
+      dead: 2,
+      cancelled: 2,
+      hidden: { waiting: 1, running: 1, succeeded: 1, cancelled: 1 }
+    })
+
+    yield* store.cleanup({ timeToLive: Duration.zero, failedTimeToLive: undefined })
+    const [left] = yield* store.counts("cluster")
+    assert.deepStrictEqual(left?.hidden, { waiting: 1, running: 1, succeeded: 0, cancelled: 0 })
   })
 
   test("lists, filters, pages and counts", function*(store) {
