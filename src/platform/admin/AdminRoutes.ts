@@ -206,7 +206,7 @@ export const make = Effect.fnUntraced(function*(
       ...TokenRoutes.make(yield* Tokens),
       ...KeyRoutes.make(yield* Keys),
       ...CertificateRoutes.make(certificates),
-      ...JobRoutes.make(jobs, catalog.isRemoved),
+      ...JobRoutes.make(jobs, catalog),
       ...KvRoutes.make(kv),
       ...kvData,
       ...sql,

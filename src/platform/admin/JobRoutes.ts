@@ -10,11 +10,15 @@ import * as AdminResponse from "../api/AdminResponse.ts"
 import type { Handlers, RouteRequest } from "../api/AdminRouter.ts"
 import * as JobSchemas from "../api/JobSchemas.ts"
 import * as JobView from "../api/JobView.ts"
+import * as ProjectFilter from "../api/ProjectFilter.ts"
+import type { Catalog } from "../catalog/Catalog.ts"
+import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Job from "../jobs/store/Job.ts"
 import type { JobStore, JobStoreError } from "../jobs/store/JobStore.ts"
 import * as WorkflowJobs from "../jobs/store/WorkflowJobs.ts"
 
 type Store = JobStore["Service"]
+type Functions = Pick<Catalog["Service"], "isRemoved" | "list">
 type JobRequest = RouteRequest<"jobs.get">
 
 const noJob = (id: string): AdminError.AdminError =>
@@ -57,6 +61,16 @@ const parseFilter = Effect.fnUntraced(function*({ query }: RouteRequest<"jobs.li
   } satisfies Job.Filter
 })
 
+/** Names the functions of the request's project that its token covers. As for schedules, `function` takes precedence. */
+const selectProject = Effect.fnUntraced(function*(functions: Functions, { grant, query }: RouteRequest<"jobs.list">) {
+  if (query.get("project") === null || query.get("function") !== null) return undefined
+
+  return (yield* functions.list)
+    .filter((record) => ProjectFilter.matches(query, CatalogState.liveOf(record)?.options?.project))
+    .map(({ name }): string => name)
+    .filter((name) => Grant.covers(grant, "functions", name))
+})
+
 const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "cancel", request: JobRequest) {
   const found = yield* find(store, request)
   const { id } = found
@@ -76,7 +90,7 @@ const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "canc
   return yield* AdminError.of("job-state", `cannot ${action} job ${job.id} because its state is "${job.state}"`)
 })
 
-export const make = (store: Store, isRemoved: (name: string) => boolean): Handlers => ({
+export const make = (store: Store, functions: Functions): Handlers => ({
   "jobs.queues": Effect.fnUntraced(function*({ grant, query }) {
     const workflows = query.get("workflows") ?? "false"
     if (workflows !== "true" && workflows !== "false") {
@@ -86,12 +100,16 @@ export const make = (store: Store, isRemoved: (name: string) => boolean): Handle
     const all = yield* store.counts("cluster")
     return JobView.queues(workflows === "true" ? all : JobView.withoutHidden(all), yield* Clock.currentTimeMillis)
       .filter((queue) => Grant.covers(grant, "functions", queue.function))
-      .filter((queue) => queue.waiting + queue.running + queue.dead > 0 || !isRemoved(queue.function))
+      .filter((queue) => queue.waiting + queue.running + queue.dead > 0 || !functions.isRemoved(queue.function))
   }),
   "jobs.list": Effect.fnUntraced(function*(request) {
     const filter = yield* parseFilter(request)
-    const items = yield* store.list(filter)
-    const last = items[filter.limit - 1]
+    const queues = yield* selectProject(functions, request)
+    const found = yield* store.list({ ...filter, queues })
+
+    // The cursor must also pass the jobs that a node of 0.11.0 should not have sent, so a page can be short.
+    const last = found[filter.limit - 1]
+    const items = found.filter(({ queue }) => queues?.includes(queue) !== false)
     return yield* AdminResponse.page({ items, next: last && `${last.createdAt}_${last.id}` }, JobView.summarize)
   }),
   "jobs.get": (request) => Effect.map(find(store, request), JobView.detail),

@@ -385,10 +385,10 @@ export class JobsGroup extends HttpApiGroup.make("jobs").add(
     error
   }).annotateMerge(summary("Count each function's jobs by state", { access: ["read", "inHandler"] })),
   HttpApiEndpoint.get("list", "/system/jobs", {
-    query: { ...query, ...JobSchemas.filter },
+    query: { ...query, ...ProjectFilter.parameters, ...JobSchemas.filter },
     success: paged(JobSchemas.Job),
     error
-  }).annotateMerge(summary("List jobs, newest first", { access: ["read", "functionInQuery"] })),
+  }).annotateMerge(summary("List jobs, newest first", { access: ["read", "functionOrProjectInQuery"] })),
   HttpApiEndpoint.get("get", "/system/jobs/:id", { params: job, success: JobSchemas.Detail, error })
     .annotateMerge(summary("Get a job and its request", { access: ["deploy", "inHandler"] })),
   HttpApiEndpoint.post("retry", "/system/jobs/:id/retry", { params: job, success: JobSchemas.Job, error })

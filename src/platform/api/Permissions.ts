@@ -74,7 +74,7 @@ const checks: Readonly<Record<Limit, Check>> = {
   functionInPath: ({ grant, params }) => require(grant, "functions", [params.name ?? ""]),
   namespaceInQuery: ({ grant, query }) => require(grant, "namespaces", [query.get("namespace") ?? ""]),
   secretInPath: ({ grant, params }) => require(grant, "secrets", [params.name ?? ""]),
-  // With these two, the handler must call `requireProject`, because production and previews differ.
+  // With these two, the handler must call `requireProject` or check each function, because production and previews differ.
   projectInPath: ({ grant, params: { name = "" } }) =>
     grant?.project === name ? Effect.void : requireProject(grant, { name }),
   functionOrProjectInQuery: (request) =>

@@ -29,6 +29,8 @@ export type Job = typeof Job.Type
 
 export const Filter = Schema.Struct({
   queue: Schema.optional(Schema.String),
+  /** Selects any of these queues. A node of 0.11.0 ignores it, so check the result. */
+  queues: Schema.optional(Schema.Array(Schema.String)),
   states: Schema.optional(Schema.Array(State)),
   /** Selects only the held jobs, or only the others. */
   held: Schema.optional(Schema.Boolean),

@@ -293,8 +293,10 @@ export class Ledger {
     const { after, idPrefix, limit } = filter
     let newest: Array<Record> = []
     const seen = new Set<string>()
+    const queues = filter.queues && new Set(filter.queues)
     for (const { count, queue, state, workflows } of this.#totals.values()) {
-      if ((filter.queue ?? queue) !== queue || filter.states?.includes(state) === false) continue
+      if ((filter.queue ?? queue) !== queue || queues?.has(queue) === false) continue
+      if (filter.states?.includes(state) === false) continue
       const hidesWorkflows = filter.hidesWorkflows === true && WorkflowJobs.isHidden({ state, held: filter.held })
       // The table would have to read every hidden job to find that there is no other.
       if ((hidesWorkflows && workflows === count) || seen.has(`${state} ${queue}`)) continue

@@ -145,10 +145,12 @@ export const make = (sql: SqlClient, lockSeconds: number) => {
     /** `after.createdAt` is rounded to milliseconds, so pagination uses the exact creation time of the `after` job if
      * that job still exists. */
     list: (filter: Job.Filter, id?: string) => {
-      const { after, hidesWorkflows, idPrefix, queue, states } = filter
+      const { after, hidesWorkflows, idPrefix, queue, queues, states } = filter
       const conditions = [
         id !== undefined && sql`id = ${id}`,
         queue !== undefined && sql`queue_name = ${queue}`,
+        queues !== undefined &&
+        sql`queue_name IN (SELECT jsonb_array_elements_text(${JSON.stringify(queues)}::text::jsonb))`,
         states !== undefined && sql`${sql.literal(state)} = ANY(string_to_array(${states.join()}, ','))`,
         idPrefix !== undefined && sql`starts_with(id, ${idPrefix})`,
         hidesWorkflows === true && sql`(state = 'failed' OR NOT ${sql.literal(isWorkflow)})`,
