@@ -166,8 +166,8 @@ it("finishes the execution, whose engine cancels its timer", async () => {
 it("does not let a token cancel a workflow's job by its ID", async () => {
   const options = { method: "POST", body: "{}", headers: { "x-shoal-delay": "1d" } }
   const { callId } = JSON.parse((await node().call("/async-function/orders/.shoal/jobs/.workflow", options)).body)
-  const { body } = await node().call(`/async-function/orders/${callId}`, { method: "DELETE" })
-  expect(JSON.parse(body)).toEqual({ callId, state: null })
+  expect(await node().call(`/async-function/orders/${callId}`, { method: "DELETE" }))
+    .toMatchObject({ status: 403, body: expect.stringContaining("shoal workflows cancel") })
   expect((await site.attempt(["jobs", "cancel", callId])).stderr).toContain("belongs to a workflow execution")
   expect(await node().json(`/system/jobs/${callId}`)).toMatchObject({ state: "waiting" })
 })
