@@ -14,7 +14,9 @@ import { AttemptFailed, JobStore } from "../../../src/platform/jobs/store/JobSto
 
 const setUp = Effect.gen(function*() {
   const store = yield* JobStore
-  const { handle } = yield* AdminRouter.make(JobRoutes.make(store, { isRemoved: () => false, list: Effect.succeed([]) }))
+  const { handle } = yield* AdminRouter.make(
+    JobRoutes.make(store, { isRemoved: () => false, list: Effect.succeed([]) })
+  )
   const ask = (url: string, method = "GET") => {
     const [path = "", query = ""] = url.split("?")
     return Effect.map(handle({ method, path, query, body: undefined }), ({ body, headers, status }) => ({

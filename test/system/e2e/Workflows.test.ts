@@ -107,7 +107,11 @@ it("gets its timer back in a restore into an empty cluster, and continues there"
     const { code: exitCode, stderr, stdout } = await target.attempt(["restore", backup, "--skip-secrets"])
     expect([exitCode, stdout + stderr]).toEqual([0, expect.stringContaining("1 unfinished workflow execution")])
     const restored = target.cluster.node("n1")
-    expect(await restored.json("/system/queues?workflows=true")).toMatchObject([{ function: "orders", waiting: 1, succeeded: 0 }])
+    expect(await restored.json("/system/queues?workflows=true")).toMatchObject([{
+      function: "orders",
+      waiting: 1,
+      succeeded: 0
+    }])
     // Listings hide a workflow's jobs, and the node has locked their file.
     const copy = Path.join(target.cluster.folder, "jobs")
     Fs.cpSync(Path.join(restored.dataDir, "jobs"), copy, { recursive: true })

@@ -309,12 +309,14 @@ export class Ledger {
 
   /** Returns one entry for each queue and state in each group. */
   counts(groups: ReadonlyArray<string>): Array<Job.Counts> {
-    return this.totals().filter(({ group }) => groups.includes(group)).map(({ count, group, queue, state, workflows }) => {
-      const [next] = state === "waiting" ? this.#table.waiting({ owner: this.#options.self, queue, limit: 1 }) : []
-      const none = { waiting: 0, running: 0, succeeded: 0, dead: 0, cancelled: 0 }
-      if (JobRecord.isHeld({ holders: JobRecord.holdersOf(group) })) return { queue, ...none, held: count }
-      return { queue, ...none, [state]: count, ...WorkflowJobs.countHidden(state, workflows), nextRunAt: next?.runAt }
-    })
+    return this.totals().filter(({ group }) => groups.includes(group)).map(
+      ({ count, group, queue, state, workflows }) => {
+        const [next] = state === "waiting" ? this.#table.waiting({ owner: this.#options.self, queue, limit: 1 }) : []
+        const none = { waiting: 0, running: 0, succeeded: 0, dead: 0, cancelled: 0 }
+        if (JobRecord.isHeld({ holders: JobRecord.holdersOf(group) })) return { queue, ...none, held: count }
+        return { queue, ...none, [state]: count, ...WorkflowJobs.countHidden(state, workflows), nextRunAt: next?.runAt }
+      }
+    )
   }
 
   /** Deletes a batch of the jobs that finished at or before the given times. Returns whether it deleted any. */

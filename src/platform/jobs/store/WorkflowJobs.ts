@@ -27,7 +27,8 @@ export const errorOf = (job: Ended): string | undefined => isMarked(job) ? undef
 
 /** Explains why a user may not change such a job. */
 export const explainRefusal = (action: "retry" | "cancel", { held, id, queue, state }: Job.Job): string => {
-  const toEnd = `to end the execution, find it with \`shoal workflows list ${queue}\` and run \`shoal workflows cancel ID\``
+  const toEnd =
+    `to end the execution, find it with \`shoal workflows list ${queue}\` and run \`shoal workflows cancel ID\``
   const refusal = `cannot ${action} job ${id} because it belongs to a workflow execution; ${toEnd}`
   if (held === true) return `${refusal}. Releasing the job is safe, even after that`
   return state === "dead" ? `${refusal}. Retrying the job is safe, even after that` : refusal

@@ -52,8 +52,10 @@ export const reach = (store: Service, id: string, state: Job.State) =>
   )
 
 export const suite = <E>(open: Effect.Effect<Service, E, Scope.Scope>): void => {
-  const test = (name: string, body: (store: Service) => Generator<Effect.Effect<unknown, object, Scope.Scope>, void, never>) =>
-    it.live(name, () => Effect.flatMap(open, (store) => Effect.gen(() => body(store))))
+  const test = (
+    name: string,
+    body: (store: Service) => Generator<Effect.Effect<unknown, object, Scope.Scope>, void, never>
+  ) => it.live(name, () => Effect.flatMap(open, (store) => Effect.gen(() => body(store))))
 
   test("delivers jobs in order, each to one taker", function*(store) {
     const queue = yield* queueOf(store)

@@ -19,7 +19,15 @@ const line = (node: string, seq: number, at: number, more: Partial<Line.Line> = 
 const texts = (lines: ReadonlyArray<Line.Line>): string => lines.map(({ text }) => text).join(" ")
 
 describe("a search", () => {
-  const request = { client: "", host: "shop.test", method: "GET", path: "/Cart/7", status: 500, bytes: 0, durationMs: 1 }
+  const request = {
+    client: "",
+    host: "shop.test",
+    method: "GET",
+    path: "/Cart/7",
+    status: 500,
+    bytes: 0,
+    durationMs: 1
+  }
   const lines = [
     line("a", 1, 1, { text: "Carte REFUSÉE (a.*b)" }),
     line("a", 2, 2, { text: "job failed", fields: { cause: "Error: Timeout" } }),

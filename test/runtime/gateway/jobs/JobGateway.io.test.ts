@@ -270,7 +270,9 @@ describe.each(["first", "second"] as const)("the exception of a job whose functi
     await using cluster = await start({ ...work, options: { jobs: { callbackHosts: [host] } } })
 
     for (const url of ["/thrown", "/reported"]) {
-      expect(await deliver(cluster.first, "work", { url, callback: `http://${host}/` }, 10)).toMatchObject({ exception })
+      expect(await deliver(cluster.first, "work", { url, callback: `http://${host}/` }, 10)).toMatchObject({
+        exception
+      })
       const { headers, status, text: body } = await Nodes.call(cluster.first, `/function/work${url}`)
       expect(status).toBe(500)
       seen.push(JSON.stringify([headers, body]))
