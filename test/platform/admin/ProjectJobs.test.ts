@@ -24,7 +24,7 @@ describe.each([false, true])("a project's jobs, if the store ignores the selecti
   })
   const { ask, deploy, deployAlone } = ProjectWorld.make({ jobs })
   deploy({ cart: "1", mail: "1" })
-  deploy({ cart: "2" }, { preview: "next" })
+  deploy({ "cart--next--shop": "2" }, { preview: "next" })
   deployAlone("bank", "1")
 
   const queues = ["cart", "bank", "mail", "cart--next--shop", "bank", "bank", "cart"]

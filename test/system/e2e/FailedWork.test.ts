@@ -46,7 +46,7 @@ const lastRunOf = async (name: string) =>
   (await cluster.node("n2").json<ReadonlyArray<Schedule>>(`/system/schedules?function=${name}`))[0]?.last
 
 beforeAll(async () => {
-  cluster = await LocalCluster.start(2)
+  cluster = await LocalCluster.start(2, { env: { SHOAL_KEY: btoa("k".repeat(32)) } })
   await run(["secret", "set", "TOKEN"], secret)
   await deploy("pay", "--job-backoff=10ms", "--single-instance")
   await deploy("grouped", "--job-backoff=10ms", "--group=shop")
