@@ -5,10 +5,12 @@ import * as Schema from "effect/Schema"
 import { pluralize } from "../../os/text/Phrase.ts"
 import * as WorkflowSchemas from "../../platform/api/WorkflowSchemas.ts"
 import * as AdminClient from "../client/AdminClient.ts"
+import * as ExecutionLookup from "../client/ExecutionLookup.ts"
 import * as WorkflowWake from "../client/WorkflowWake.ts"
-import { usage } from "../Failure.ts"
+import { CommandError, usage } from "../Failure.ts"
 import * as Report from "../output/Report.ts"
 import * as Table from "../output/Table.ts"
+import { Session } from "../Session.ts"
 import * as Inspect from "./Inspect.ts"
 
 const states = WorkflowSchemas.State.literals
@@ -46,18 +48,38 @@ export const counts = (flags: Inspect.Flags) =>
 interface ListFlags extends Inspect.Flags {
   readonly name: string | undefined
   readonly workflow: string | undefined
+  readonly key: string | undefined
   readonly state: ReadonlyArray<string>
   readonly limit: string | undefined
 }
 
-const toRow = (execution: WorkflowSchemas.Execution): ReadonlyArray<Table.Cell> => [
+/** A longer key would push the other columns off the screen. */
+const maxKeyWidth = 40
+
+const describeKey = ({ key }: ExecutionLookup.Execution): string => {
+  const characters = Array.from(key ?? "-")
+  return characters.length > maxKeyWidth ? `${characters.slice(0, maxKeyWidth - 1).join("")}…` : characters.join("")
+}
+
+const toRow = (execution: ExecutionLookup.Execution): ReadonlyArray<Table.Cell> => [
   execution.id,
+  describeKey(execution),
   execution.function,
   execution.workflow,
   { text: execution.state, color: colors[execution.state] },
   Report.time(execution.since),
   execution.problem ?? (execution.wakeAt === null ? "" : `until ${Report.time(execution.wakeAt)}`)
 ]
+
+const describeList = (all: ReadonlyArray<ExecutionLookup.Execution>, limit: number, style: Table.Style): string => {
+  if (all.length === 0) return "no matching executions"
+
+  const head = ["ID", "KEY", "FUNCTION", "WORKFLOW", "STATE", "SINCE", "DETAIL"]
+  const table = Table.render(head, all.map(toRow), style, ["SINCE"])
+  return all.length < limit
+    ? table
+    : `${table}\nshowing the first ${limit}; use --limit, --state, --workflow or --key to see others`
+}
 
 export const list = Effect.fn("Workflows.list")(function*(flags: ListFlags) {
   const isState = Schema.is(WorkflowSchemas.State)
@@ -69,21 +91,14 @@ export const list = Effect.fn("Workflows.list")(function*(flags: ListFlags) {
     return yield* usage(`--limit: expected an integer from 1 to ${WorkflowSchemas.maxLimit}`)
   }
 
-  const query = { limit, state: flags.state.filter(isState), function: flags.name, workflow: flags.workflow }
-  yield* Inspect.show(
-    flags,
-    "GET /system/executions",
-    { query, reads: Schema.Array(WorkflowSchemas.Execution) },
-    (all, style) => {
-      if (all.length === 0) return "no matching executions"
-      const table = Table.render(["ID", "FUNCTION", "WORKFLOW", "STATE", "SINCE", "DETAIL"], all.map(toRow), style, [
-        "SINCE"
-      ])
-      return all.length < limit
-        ? table
-        : `${table}\nshowing the first ${limit}; use --limit, --state or --workflow to see others`
-    }
-  )
+  const { key, name, workflow } = flags
+  const query = { limit, state: flags.state.filter(isState), function: name, workflow, key }
+  const { json, read } = yield* AdminClient.send(yield* AdminClient.server(flags), "GET /system/executions", { query })
+  const all = yield* read(Schema.Array(ExecutionLookup.Execution))
+  if (key !== undefined && all.some(ExecutionLookup.isFromOldNode)) {
+    return yield* new CommandError({ message: "--key needs a node with Shoal 0.12.0 or later" })
+  }
+  yield* Inspect.report(flags, json, describeList(all, limit, Inspect.style(yield* Session)))
 })
 
 const describeTime = ({ at, kind, until }: WorkflowSchemas.Step): string => {
@@ -93,11 +108,12 @@ const describeTime = ({ at, kind, until }: WorkflowSchemas.Step): string => {
     : Duration.format(Duration.millis(Date.parse(until) - Date.parse(at)))
 }
 
-const describe = (detail: WorkflowSchemas.Detail, style: Table.Style): string => {
+const describe = (detail: ExecutionLookup.Detail, style: Table.Style): string => {
   const { attempts, awaits, callId, omitted, parents, problem, state, steps } = detail
   const isCancelling = detail.isInterrupted && (state === "running" || state === "waiting")
   const fields: ReadonlyArray<readonly [label: string, text: string | null]> = [
     ["id", detail.id],
+    ["key", detail.key ?? null],
     ["function", detail.function],
     ["workflow", detail.workflow],
     ["state", `${state}${isCancelling ? ", being cancelled," : ""} since ${Report.time(detail.since)}`],
@@ -128,24 +144,21 @@ const describe = (detail: WorkflowSchemas.Detail, style: Table.Style): string =>
   return [...head, "", ...omitted > 0 ? [`(${pluralize(omitted, "earlier step")})`] : [], table].join("\n")
 }
 
-interface Flags extends Inspect.Flags {
-  readonly id: string
-  readonly function: string | undefined
-}
+type Flags = Inspect.Flags & ExecutionLookup.Selector
 
-const select = ({ function: name, id }: Flags) =>
-  /^\w[\w.-]{0,149}$/.test(id)
-    ? Effect.succeed({ params: { id }, query: { function: name } })
-    : Effect.fail(usage(`"${Table.clean(id)}" is not an execution's ID; run \`shoal workflows list\` to see the IDs`))
+const select = Effect.fnUntraced(function*(flags: Flags) {
+  const { function: name, id, workflow } = yield* ExecutionLookup.resolve(yield* AdminClient.server(flags), flags)
+  return { params: { id }, query: { function: name, workflow } }
+})
 
 export const show = (flags: Flags) =>
   Effect.flatMap(
     select(flags),
-    (one) => Inspect.show(flags, "GET /system/executions/:id", { ...one, reads: WorkflowSchemas.Detail }, describe)
+    (one) => Inspect.show(flags, "GET /system/executions/:id", { ...one, reads: ExecutionLookup.Detail }, describe)
   )
 
 export const cancel = Effect.fn("Workflows.cancel")(function*(flags: Flags & { readonly force: boolean }) {
-  const options = { ...yield* select(flags), payload: { force: flags.force }, reads: WorkflowSchemas.Execution }
+  const options = { ...yield* select(flags), payload: { force: flags.force }, reads: ExecutionLookup.Execution }
   yield* Inspect.show(
     flags,
     "POST /system/executions/:id/cancel",
@@ -160,12 +173,12 @@ export const cancel = Effect.fn("Workflows.cancel")(function*(flags: Flags & { r
 })
 
 export const resume = Effect.fn("Workflows.resume")(function*(flags: Flags) {
-  const options = { ...yield* select(flags), reads: WorkflowSchemas.Execution }
+  const options = { ...yield* select(flags), reads: ExecutionLookup.Execution }
   yield* Inspect.show(flags, "POST /system/executions/:id/resume", options, ({ id }) => `resumed ${id}`)
 })
 
 export const retry = Effect.fn("Workflows.retry")(function*(flags: Flags) {
-  const options = { ...yield* select(flags), reads: WorkflowSchemas.Execution }
+  const options = { ...yield* select(flags), reads: ExecutionLookup.Execution }
   yield* Inspect.show(flags, "POST /system/executions/:id/retry", options, ({ id }) => `retrying ${id}`)
 })
 

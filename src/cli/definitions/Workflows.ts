@@ -7,14 +7,16 @@ const load = () => import("../commands/Workflows.ts")
 const name = optionalArgument("name", "Function name; omit it for all functions")
 
 const selection = {
-  id: Argument.String("id").pipe(Argument.withDescription("The execution's ID")),
-  function: text({ flag: "function", metavar: "NAME", description: "The function, if several have this ID" }),
+  id: Argument.String("id").pipe(Argument.withDescription("The execution's ID, or its key")),
+  function: text({ flag: "function", metavar: "NAME", description: "The function, if several have this ID or key" }),
+  workflow: text({ flag: "workflow", metavar: "NAME", description: "The workflow, if several have this ID or key" }),
   ...client
 }
 
 const list = Command.make("list", {
   name,
   workflow: text({ flag: "workflow", metavar: "NAME", description: "Filter by workflow" }),
+  key: text({ flag: "key", metavar: "KEY", description: "Find by idempotency key, or by a plain instance's ID" }),
   state: texts({
     flag: "state",
     metavar: "STATE",
@@ -24,7 +26,7 @@ const list = Command.make("list", {
   ...client
 }, (flags) => runClient(flags, load, (_) => _.list(flags))).pipe(
   Command.withDescription("List executions by function and store, unfinished ones first"),
-  Command.withExamples([{ command: "shoal workflows list shop --state failed" }])
+  Command.withExamples([{ command: "shoal workflows list shop --state failed" }, { command: "shoal workflows list --key order-1042" }])
 )
 
 const show = Command.make("show", selection, (flags) => runClient(flags, load, (_) => _.show(flags))).pipe(

@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import { identity } from "effect/Function"
 import * as Schema from "effect/Schema"
 import * as Grant from "../../contract/protocol/Grant.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import { dismiss, isFinal, isRetained } from "../../sdk/workflow/Execution.ts"
 import * as Overview from "../../sdk/workflow/Overview.ts"
 import * as Rewind from "../../sdk/workflow/Rewind.ts"
@@ -25,6 +26,7 @@ const isoOrNull = (ms: number | undefined): string | null => ms === undefined ? 
 
 const toExecution = (name: string, listed: Overview.Listed): WorkflowSchemas.Execution => ({
   id: listed.id,
+  key: listed.key ?? null,
   function: name,
   workflow: listed.workflow,
   state: listed.state,
@@ -111,12 +113,14 @@ export const list = Effect.fnUntraced(function*({ grant, query }: RouteRequest<"
   }
 
   const filter = { workflow: query.get("workflow") ?? undefined, states: states.length === 0 ? undefined : states }
+  const key = query.get("key")
   const items: Array<WorkflowSchemas.Execution> = []
   for (
     const { cursor, owner } of yield* resumeAt(yield* findOwners(grant, query.get("function")), query.get("after"))
   ) {
-    const page = yield* Owners.attempt(() =>
-      Overview.list(owner.executions, { ...filter, cursor, limit: limit - items.length })
+    const wanted = { ...filter, cursor, limit: limit - items.length }
+    const page = yield* Owners.attempt((): Promise<Overview.Page> =>
+      key === null ? Overview.list(owner.executions, wanted) : Overview.find(owner.executions, key, wanted)
     )
     items.push(...page.items.map((item) => toExecution(owner.function, item)))
     if (page.cursor !== undefined) {
@@ -142,23 +146,24 @@ const findOne = Effect.fnUntraced(function*({ grant, params: { id }, query }: On
   const owners = isValidName(id) ? yield* findOwners(grant, query.get("function")) : []
   const places = owners.flatMap((owner) =>
     [...new Set(owner.counts.map((each) => each.workflow))].map((workflow) => ({ owner, workflow }))
-  )
+  ).filter(({ workflow }) => (query.get("workflow") ?? workflow) === workflow)
   const found = (yield* Effect.forEach(places, ({ owner, workflow }) =>
     Effect.map(
       Owners.attempt(() => Overview.describe(owner.executions, { workflow, id })),
       (detail) => detail === undefined ? [] : [{ owner, detail }]
     ), { concurrency: 16 })).flat()
 
-  const [first, ...others] = found
+  const [first] = found
   if (first === undefined) {
     return yield* AdminError.of(
       "no-execution",
       `no execution has the ID ${id.slice(0, 100)}, or it has expired; run \`shoal workflows list\``
     )
   }
-  if (others.every(({ owner }) => owner.function === first.owner.function)) return first
+  const names = new Set(found.map(({ detail, owner }) => `${detail.workflow} of ${owner.function}`))
+  if (names.size === 1) return first
   return yield* AdminError.badRequest(
-    `${found.map(({ owner }) => owner.function).join(" and ")} each have an execution with this ID: pass --function`
+    `several workflows have an execution with this ID (${abridge([...names], 10)}): pass --function or --workflow`
   )
 })
 

@@ -17,6 +17,9 @@ export type Count = typeof Count.Type
 
 export const Execution = Schema.Struct({
   id: Schema.String,
+  /** An Effect workflow's idempotency key, or a plain instance's ID. It is cut to 200 bytes, and its control characters
+   * are replaced. Null if it was not recorded, as by 0.11.0. */
+  key: Schema.NullOr(Schema.String),
   function: Schema.String,
   workflow: Schema.String,
   state: State,

@@ -6,8 +6,8 @@ import { error, paged, query, summary } from "./EndpointParts.ts"
 import { Cancel, Count, Detail, Execution, State, Woken } from "./WorkflowSchemas.ts"
 
 const text = Schema.optionalKey(Schema.String)
-/** Each environment of a project may have an execution with the same ID. */
-const one = { params: { id: Schema.String }, query: { function: text }, error }
+/** Each workflow, and each environment of a project, may have an execution with the same ID. */
+const one = { params: { id: Schema.String }, query: { function: text, workflow: text }, error }
 
 /** Endpoints for the executions of workflows. A limited token sees only those of its functions. */
 export class WorkflowsGroup extends HttpApiGroup.make("workflows").add(
@@ -21,10 +21,12 @@ export class WorkflowsGroup extends HttpApiGroup.make("workflows").add(
     summary("Replace the lost jobs of up to 500 executions", { access: ["deploy", "inHandler"], idempotent: true })
   ),
   HttpApiEndpoint.get("list", "/system/executions", {
-    query: { ...query, function: text, workflow: text, state: Schema.optionalKey(Schema.Array(State)) },
+    query: { ...query, function: text, workflow: text, key: text, state: Schema.optionalKey(Schema.Array(State)) },
     success: paged(Execution),
     error
-  }).annotateMerge(summary("List executions by function, state and workflow", { access: ["read", "inHandler"] })),
+  }).annotateMerge(
+    summary("List executions by function, state and workflow, or find them by key", { access: ["read", "inHandler"] })
+  ),
   HttpApiEndpoint.get("get", "/system/executions/:id", { ...one, success: Detail })
     .annotateMerge(summary("Get an execution and its steps", { access: ["read", "inHandler"] })),
   HttpApiEndpoint.post("cancel", "/system/executions/:id/cancel", { ...one, payload: Cancel, success: Execution })

@@ -58,6 +58,8 @@ export interface Execution {
   readonly incarnation: string
   /** Set for a class's workflow, as opposed to Effect's. Neither engine can continue the other's. */
   readonly api?: "plain" | undefined
+  /** An Effect workflow's idempotency key, abridged. See `ExecutionKey`. */
+  readonly key?: string | undefined
   readonly state: State
   readonly startedAt: number
   /** When it entered its state. */
@@ -104,7 +106,7 @@ export interface End {
   readonly isDefect?: true | undefined
 }
 
-export interface Start extends Pick<Execution, "api"> {
+export interface Start extends Pick<Execution, "api" | "key"> {
   readonly payload: string
   /** Tells its sender whether this start has created the execution. */
   readonly incarnation?: string | undefined

@@ -30,6 +30,10 @@ export interface Options {
   readonly startInline?: StartInline | undefined
 }
 
+interface StartOptions extends Pick<Execution.Start, "api" | "key"> {
+  readonly parent?: Execution.Reference | undefined
+}
+
 export interface Starting {
   readonly address: Execution.Address
   readonly event: Execution.Event
@@ -173,9 +177,9 @@ export class Executions extends Records {
   }
 
   /** Applies a start. Without `old`, it replaces any execution. */
-  begin(old: Stored, { api, incarnation, payload }: Execution.Start, tx: Transaction): Execution.Execution {
+  begin(old: Stored, { api, incarnation, key, payload }: Execution.Start, tx: Transaction): Execution.Execution {
     if (hasStarted(old)) return old
-    const execution = { ...old ?? this.#create(incarnation), api }
+    const execution = { ...old ?? this.#create(incarnation), api, key }
     if (payload.length <= maxInlinePayload) return Execution.start(execution, payload, this.now())
 
     const outcome = { value: JSON.parse(payload) }
@@ -226,9 +230,9 @@ export class Executions extends Records {
   async start(
     address: Execution.Address,
     payload: string,
-    { api, parent }: Pick<Execution.Start, "api"> & { readonly parent?: Execution.Reference | undefined } = {}
+    { api, key, parent }: StartOptions = {}
   ): Promise<Started> {
-    const event = { _tag: "Start", payload, api, incarnation: makeIncarnation() } as const
+    const event = { _tag: "Start", payload, api, key, incarnation: makeIncarnation() } as const
     checkAddress(address)
     checkEvent(event)
     const join = (old: Stored, tx: Transaction): Execution.Execution => {

@@ -14,7 +14,7 @@ const isOutcome = (value: unknown): boolean => {
 }
 
 const checks: Readonly<Record<Event["_tag"], (fields: Fields) => boolean>> = {
-  Start: ({ payload }) => isText(payload),
+  Start: ({ key = "", payload }) => isText(payload) && isText(key),
   Signal: ({ name, outcome }) => isText(name) && isOutcome(outcome),
   Interrupt: ({ incarnation, mode }) => isText(incarnation) && (mode === "safe" || mode === "unsafe"),
   Retry: ({ incarnation, runs }) => isText(incarnation) && Number.isInteger(runs),

@@ -1,9 +1,10 @@
 /** Lists, describes and wakes a function's executions, for operators. Nothing here returns a payload or a result. */
 import { KvError } from "../kv/KvError.ts"
 import * as Execution from "./Execution.ts"
+import * as ExecutionKey from "./ExecutionKey.ts"
 import type { Executions } from "./Executions.ts"
 import * as History from "./History.ts"
-import { parse } from "./Records.ts"
+import { maxKeysPerRead, parse } from "./Records.ts"
 import { summarize, type Summary, unescape } from "./WorkflowKeys.ts"
 
 export interface Group {
@@ -16,7 +17,7 @@ export interface Count extends Group {
   readonly count: number
 }
 
-export interface Listed extends Execution.Address, Summary {
+export interface Listed extends Execution.Address, Omit<Summary, "api"> {
   readonly state: Execution.State
 }
 
@@ -27,8 +28,13 @@ export interface Query {
   readonly cursor?: string | undefined
 }
 
-export interface Page {
-  readonly items: ReadonlyArray<Listed & { readonly key: string }>
+/** A row of the index. */
+interface Indexed extends Listed {
+  readonly indexKey: string
+}
+
+export interface Page<Item extends Listed = Listed> {
+  readonly items: ReadonlyArray<Item>
   readonly cursor: string | undefined
 }
 
@@ -52,6 +58,14 @@ const recordsCursor = "records/"
 
 const compare = (a: Group, b: Group): number =>
   states.indexOf(a.state) - states.indexOf(b.state) || Number(a.workflow > b.workflow) - Number(a.workflow < b.workflow)
+
+const toListed = ({ id, workflow }: Execution.Address, state: Execution.State, { api, ...summary }: Summary): Listed => ({
+  workflow,
+  id,
+  state,
+  ...summary,
+  key: api === "plain" ? id : summary.key
+})
 
 /** In the order of a listing. */
 const readCounters = async ({ keys, kv }: Executions): Promise<ReadonlyArray<Count>> => {
@@ -92,7 +106,7 @@ const parseCursor = (cursor: string): Group & { readonly rest: string } => {
 export const list = async (
   executions: Executions,
   { cursor, limit, states: wanted, workflow }: Query
-): Promise<Page> => {
+): Promise<Page<Indexed>> => {
   const { keys, kv } = executions
   const last = cursor === undefined ? undefined : parseCursor(cursor)
   const groups = (await readCounters(executions)).filter((group) =>
@@ -100,7 +114,7 @@ export const list = async (
     (last === undefined || compare(group, last) >= 0)
   )
 
-  const items: Array<Page["items"][number]> = []
+  const items: Array<Indexed> = []
   for (const group of groups) {
     const prefix = keys.indexes(group.state, group.workflow)
     const after = last !== undefined && compare(group, last) === 0 ? prefix + last.rest : undefined
@@ -110,12 +124,42 @@ export const list = async (
       for (const { metadata, name } of page.keys) {
         const id = unescape(name.slice(name.lastIndexOf("/") + 1))
         if (metadata !== undefined) {
-          items.push({ workflow: group.workflow, id, state: group.state, key: name, ...metadata })
+          items.push({ ...toListed({ workflow: group.workflow, id }, group.state, metadata), indexKey: name })
         }
         if (items.length === limit) return { items, cursor: name.slice(keys.indexRoot.length) }
       }
       next = page.cursor
     } while (next !== undefined)
+  }
+  return { items, cursor: undefined }
+}
+
+/** Lists the executions with a key, by workflow. It reads up to two records for each workflow, and no index. */
+export const find = async (
+  executions: Executions,
+  key: string,
+  { cursor = "", limit, states: wanted, workflow }: Query
+): Promise<Page> => {
+  const { keys, kv } = executions
+  const workflows = new Set((await readCounters(executions)).map((group) => group.workflow))
+  const candidates = [...workflows].filter((each) => (workflow ?? each) === each)
+    .flatMap((each) => ExecutionKey.candidatesOf(each, key))
+    .map((candidate) => ({ ...candidate, name: keys.execution(candidate) }))
+    .filter(({ name }) => name > keys.executions + cursor)
+    .sort((a, b) => a.name < b.name ? -1 : 1)
+
+  const items: Array<Listed> = []
+  for (let at = 0; at < candidates.length; at += maxKeysPerRead) {
+    const batch = candidates.slice(at, at + maxKeysPerRead)
+    const records = await kv.get(batch.map(({ name }) => name), { consistent: true })
+    for (const { api, name, ...address } of batch) {
+      const execution = parse(records.get(name) ?? null)
+      if (execution === undefined || execution.api !== api || wanted?.includes(execution.state) === false) continue
+
+      // The record lacks its key if 0.11.0 has started it, or if only a signal has arrived.
+      items.push(toListed(address, execution.state, { ...summarize(execution), key: ExecutionKey.toDisplay(key) }))
+      if (items.length === limit) return { items, cursor: name.slice(keys.executions.length) }
+    }
   }
   return { items, cursor: undefined }
 }
@@ -131,10 +175,7 @@ export const describe = async (
   const ending = await executions.readEnding(execution)
   const { omitted, steps } = ending ?? History.toTimeline((await executions.load(incarnation)).entries)
   return {
-    workflow,
-    id,
-    state,
-    ...summarize(execution),
+    ...toListed({ workflow, id }, state, summarize(execution)),
     steps,
     omitted,
     awaits,
@@ -168,7 +209,7 @@ const pruneIndex = async (executions: Executions, cursor: string | undefined): P
   const page = await list(executions, { cursor, limit: wakeLimit, states: Execution.openStates })
   await inBatches(page.items, (item) =>
     executions.update(item, (current, tx) => {
-      if (current === undefined || executions.keys.index(item, current) !== item.key) tx.delete(item.key)
+      if (current === undefined || executions.keys.index(item, current) !== item.indexKey) tx.delete(item.indexKey)
       return current
     }))
   return { count: 0, cursor: page.cursor ?? recordsCursor }

@@ -28,7 +28,7 @@ export const retainedSeconds = Execution.retentionMs / 1000 + 3600
 const maxVersions = 20
 const reuseSeconds = 60
 /** The limit of one `get`. */
-const maxKeysPerRead = 100
+export const maxKeysPerRead = 100
 
 /** A payload, a result, a signal or a history exceeds a limit of workflows. Nothing has changed. */
 export class LimitError extends Error {

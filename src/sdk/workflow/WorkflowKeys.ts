@@ -14,7 +14,10 @@
 import * as WorkflowTicket from "../../contract/protocol/WorkflowTicket.ts"
 import * as Execution from "./Execution.ts"
 
-export interface Summary extends Pick<Execution.Execution, "attempts" | "problem" | "since" | "startedAt"> {
+/** It must fit in a key's metadata, which has 1 KiB. */
+export interface Summary
+  extends Pick<Execution.Execution, "api" | "attempts" | "key" | "problem" | "since" | "startedAt">
+{
   /** When its latest run began, or its latest timer fired. */
   readonly activeAt: number
   readonly wakeAt?: number | undefined
@@ -24,6 +27,28 @@ export interface Summary extends Pick<Execution.Execution, "attempts" | "problem
 
 /** With a function's name and the other parts, this fits in a key. */
 export const maxNameBytes = 150
+
+/** Leaves a summary room for its execution's key. */
+const maxProblemBytes = 600
+/** These could move a terminal's cursor, or reorder the text around them. */
+const controls = /[\p{Cc}\p{Bidi_Control}\p{Zl}\p{Zp}]/gu
+
+const jsonBytesOf = (text: string): number => new TextEncoder().encode(JSON.stringify(text)).length - 2
+
+/** Makes a user's text safe to show, and cuts it to a size as JSON. A text that was cut ends with an ellipsis. */
+export const abridge = (text: string, maxBytes: number): string => {
+  const safe = text.slice(0, maxBytes + 1).toWellFormed().replace(controls, "\uFFFD")
+  if (jsonBytesOf(safe) <= maxBytes) return safe
+
+  let kept = ""
+  let bytes = jsonBytesOf("…")
+  for (const character of safe) {
+    bytes += jsonBytesOf(character)
+    if (bytes > maxBytes) break
+    kept += character
+  }
+  return `${kept}…`
+}
 
 /** A name may have slashes. */
 const escape = (name: string): string => name.replaceAll("%", "%25").replaceAll("/", "%2F")
@@ -42,13 +67,15 @@ const orderOf = ({ alarm, end, since, state }: Execution.Execution): number => {
 }
 
 export const summarize = (
-  { alarm, attempts, clock, end, problem, since, startedAt, state }: Execution.Execution
+  { alarm, api, attempts, clock, end, key, problem, since, startedAt, state }: Execution.Execution
 ): Summary => ({
+  api,
+  key,
   startedAt,
   since,
   activeAt: clock,
   attempts,
-  problem,
+  problem: problem && abridge(problem, maxProblemBytes),
   isDefect: end?.isDefect,
   wakeAt: state === "waiting" || state === "unstarted" ? alarm?.at : undefined
 })

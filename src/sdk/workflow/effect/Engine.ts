@@ -28,6 +28,7 @@ import { KvError } from "../../kv/KvError.ts"
 import { isOwnedBy } from "../../kv/TransactionOwner.ts"
 import * as Delivery from "../Delivery.ts"
 import type * as Execution from "../Execution.ts"
+import * as ExecutionKey from "../ExecutionKey.ts"
 import { checkAddress, Executions } from "../Executions.ts"
 import * as Inline from "../Inline.ts"
 import { inMemoryMs, watchAfterMs } from "../Journal.ts"
@@ -132,6 +133,7 @@ const execute = /* @__PURE__ */ Effect.fnUntraced(function*(
   const address = addressOf(workflow._tag, options.executionId)
   const encoded = yield* Effect.orDie(Schema.encodeEffect(Outcomes.codecsOf(workflow).payload)(options.payload))
   const payload = JSON.stringify(encoded)
+  const key = ExecutionKey.toStored(address, String(workflow.idempotencyKey(options.payload)))
   const { detached, discard, parent } = options
   const transaction = yield* CurrentTransaction
   if (transaction !== undefined) {
@@ -139,14 +141,14 @@ const execute = /* @__PURE__ */ Effect.fnUntraced(function*(
     if (!isOwnedBy(transaction.tx, executions.kv)) {
       transaction.refuse(`a transaction on ${transaction.binding} can start only the workflows of that binding`)
     }
-    return yield* Effect.as(attempt(() => executions.startIn(transaction.tx, { address, payload })), undefined)
+    return yield* Effect.as(attempt(() => executions.startIn(transaction.tx, { address, payload, key })), undefined)
   }
   if (parent !== undefined) {
-    const child = { workflow, address, payload, isAwaited: !discard, isDetached: detached === true }
+    const child = { workflow, address, payload, key, isAwaited: !discard, isDetached: detached === true }
     return yield* withRun((run) => Steps.runChild(run, child))
   }
 
-  const { concluded, execution: started } = yield* attempt(() => executions.start(address, payload))
+  const { concluded, execution: started } = yield* attempt(() => executions.start(address, payload, { key }))
   if (discard) return undefined
 
   // Effect asks again on a schedule after each suspension, so only a workflow with its own schedule hears of one.

@@ -194,6 +194,7 @@ export interface Child {
   readonly workflow: Workflow.Any
   readonly address: Execution.Address
   readonly payload: string
+  readonly key: string | undefined
   readonly isAwaited: boolean
   readonly isDetached: boolean
 }
@@ -201,12 +202,13 @@ export interface Child {
 /** A child that is first discarded and later awaited has an entry for each. */
 export const runChild = /* @__PURE__ */ Effect.fnUntraced(function*(
   run: Run,
-  { address, isAwaited, isDetached, payload, workflow }: Child
+  { address, isAwaited, isDetached, key, payload, workflow }: Child
 ): Effect.fn.Return<Result | undefined> {
   const { address: own, began: { incarnation }, executions } = run.journal.ledger.options
   const name = History.nameOfChild(address)
   const start = async (): Promise<Done> => {
     const { execution } = await executions.start(address, payload, {
+      key,
       parent: isAwaited ? { ...own, incarnation } : undefined
     })
     const ending = isAwaited && execution !== undefined ? await executions.readEnding(execution) : undefined
