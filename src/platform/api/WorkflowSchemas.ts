@@ -45,7 +45,7 @@ export const Step = Schema.Struct({
   until: Schema.NullOr(Schema.String),
   /** The name of its error. Its logs have the rest. */
   error: Schema.NullOr(Schema.String),
-  /** The call that has its logs. */
+  /** The call that has its logs. For a child that has failed, the call that has logged that error. */
   callId: Schema.NullOr(Schema.String)
 })
 export type Step = typeof Step.Type
@@ -61,7 +61,7 @@ export const Detail = Schema.Struct({
   isInterrupted: Schema.Boolean,
   /** The name of the error that it failed or was suspended with. */
   error: Schema.NullOr(Schema.String),
-  /** The call that is running it, or that last failed to. */
+  /** The call that is running it, or whose logs have its `error` or its `problem`. */
   callId: Schema.NullOr(Schema.String),
   parents: Schema.Array(Schema.Struct({ workflow: Schema.String, id: Schema.String }))
 })

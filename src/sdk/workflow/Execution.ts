@@ -94,6 +94,8 @@ export interface Execution {
   readonly alarm?: Alarm | undefined
   /** Why it is suspended. */
   readonly cause?: Outcome | undefined
+  /** The call that has logged `cause`. */
+  readonly failedIn?: string | undefined
   /** Set once it has a result. It stays `running` until its parents have that, and its entries are gone or expiring. */
   readonly end?: End | undefined
 }
@@ -124,6 +126,8 @@ export type Event =
     readonly outcome: Outcome
     readonly incarnation?: string
     readonly isEvent?: true
+    /** The call that has logged a child's error. */
+    readonly failedIn?: string | undefined
   }
   /** Applies only to the execution that has had this many `resumes`, so a late job cannot undo a later call. */
   | { readonly _tag: "Pause"; readonly incarnation: string; readonly resumes: number; readonly isPaused: boolean }
@@ -193,7 +197,7 @@ export const create = (incarnation: string, now: number): Execution => ({
 })
 
 const enter = (self: Execution, state: State, now: number): Execution =>
-  self.state === state ? self : { ...self, state, since: now, awaits: undefined, cause: undefined }
+  self.state === state ? self : { ...self, state, since: now, awaits: undefined, cause: undefined, failedIn: undefined }
 
 const wake = (self: Execution, now: number): Execution => self.state === "waiting" ? enter(self, "running", now) : self
 
@@ -271,7 +275,10 @@ export const release = (self: Execution, began: Execution, pause: Pause, now: nu
   const free = { ...self, lock: undefined, attempts: 0, problem: undefined }
   if (pause._tag === "Yielded" || self.resumes !== began.resumes) return free
 
-  if (pause._tag === "Suspended") return { ...enter(free, "suspended", now), cause: pause.cause, alarm: undefined }
+  if (pause._tag === "Suspended") {
+    const { cause } = pause
+    return { ...enter(free, "suspended", now), cause, failedIn: cause && began.lock?.job, alarm: undefined }
+  }
 
   const { awaits, signals, wakeAt: at } = pause
   const next = at === undefined || at >= never ? undefined : { at }

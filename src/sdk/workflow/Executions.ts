@@ -91,6 +91,15 @@ export const hasStarted = (
 
 const isResultOfChild = ({ incarnation, isEvent }: Signal): boolean => incarnation !== undefined && isEvent !== true
 
+/** Returns the signal that gives a child's result to the parent with this incarnation. */
+export const toResultSignal = (child: Execution.Address, ending: History.Ending, incarnation: string): Signal => ({
+  _tag: "Signal",
+  name: History.nameOfChild(child),
+  outcome: ending.result,
+  failedIn: ending.failedIn,
+  incarnation
+})
+
 const findRefusal = (
   { end, signalBytes = 0, signals, state }: Execution.Execution,
   { outcome }: Signal
@@ -188,12 +197,13 @@ export class Executions extends Records {
   }
 
   async #signal(old: Stored, event: Signal, tx: Transaction): Promise<Stored> {
-    const { incarnation, name, outcome } = event
+    const { failedIn, incarnation, name, outcome } = event
     const isForAnother = incarnation !== undefined && incarnation !== old?.incarnation
     if (isForAnother || old?.end !== undefined) return old
 
     const execution = old ?? this.#create()
-    const entry: History.Entry = { kind: "signal", name, at: this.now(), outcome, number: execution.signals + 1 }
+    const number = execution.signals + 1
+    const entry: History.Entry = { kind: "signal", name, at: this.now(), outcome, failedIn, number }
     if (await this.hasEntry(tx, execution.incarnation, History.idOf(entry))) return old
 
     // A parent must get some result, or it would wait forever.
@@ -300,14 +310,14 @@ export class Executions extends Records {
   end(
     old: Execution.Execution,
     tx: Transaction,
-    { isComplete, loaded, result }: {
-      readonly result: Execution.Outcome
+    { failedIn, isComplete, loaded, result }: Pick<History.Ending, "failedIn" | "result"> & {
       readonly loaded: Loaded
       readonly isComplete: boolean
     }
   ): Execution.Execution {
     const payload = old.api === "plain" && old.payload === undefined ? this.findPayload(old, loaded) : undefined
-    const text = JSON.stringify({ result, payload, ...History.toTimeline(loaded.entries) } satisfies History.Ending)
+    const ending: History.Ending = { result, failedIn, payload, ...History.toTimeline(loaded.entries) }
+    const text = JSON.stringify(ending)
     const isInline = text.length <= maxInlineEnding
     const ended = Execution.end(old, result, isInline ? text : undefined)
     const isSmall = old.parents.length === 0 && loaded.keys.length <= maxWrites
@@ -325,8 +335,7 @@ export class Executions extends Records {
     if (ending === undefined || Execution.isFinal(execution.state)) return
 
     for (const { id, incarnation, workflow } of parents) {
-      const name = History.nameOfChild(address)
-      await this.send({ workflow, id, event: { _tag: "Signal", name, outcome: ending.result, incarnation } })
+      await this.send({ workflow, id, event: toResultSignal(address, ending, incarnation) })
     }
     await this.rewrite(address, execution, Execution.isRetained(execution) ? retainedSeconds : 0)
     await this.update(address, (old, tx) => {

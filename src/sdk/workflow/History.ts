@@ -47,6 +47,8 @@ export interface Entry extends Name {
   readonly until?: number | undefined
   /** The job whose logs it has. A signal has none. */
   readonly callId?: string | undefined
+  /** The call that has logged the error in a child's result. */
+  readonly failedIn?: string | undefined
   readonly position?: number | undefined
   readonly outcome?: Outcome | undefined
   /** When a failed step is tried again. It is stored, so that a new policy cannot change a replay. */
@@ -68,6 +70,8 @@ export interface Step extends Pick<Entry, "at" | "attempt" | "callId" | "name" |
 /** The result and timeline that are retained for a finished execution. */
 export interface Ending {
   readonly result: Outcome
+  /** The call that has logged its error. */
+  readonly failedIn?: string | undefined
   /** A plain workflow's large payload, for a restart. */
   readonly payload?: string | undefined
   readonly steps: ReadonlyArray<Step>
@@ -113,9 +117,16 @@ export class Counter {
   }
 }
 
-const nameOfError = (error: unknown, field: "_tag" | "name"): string => {
-  const text: unknown = Object(error)[field]
-  return typeof text === "string" && /^[a-z][\w./-]{0,59}$/i.test(text) ? text : "an error"
+const isIdentifier = (text: unknown): text is string => typeof text === "string" && /^[a-z][\w./-]{0,59}$/i.test(text)
+
+/** Returns an error's tag or class, or else its type. In a typed error, `name` may be data, such as a customer's. */
+const nameOfError = (error: unknown, { isTyped }: { readonly isTyped: boolean }): string => {
+  if (typeof error !== "object") return `a ${typeof error}`
+
+  const { _tag, message, name } = Object(error)
+  if (isIdentifier(_tag)) return _tag
+  if (typeof message !== "string") return error === null ? "an empty value" : "an object"
+  return isIdentifier(name) && (!isTyped || /(?:Error|Exception)$/.test(name)) ? name : "Error"
 }
 
 /** Only names the error, because its fields may have secrets. The logs have the rest, and mask them. */
@@ -123,12 +134,20 @@ export const describeError = (outcome: Outcome | undefined): string | undefined 
   const [reason] = outcome !== undefined && "reasons" in outcome ? outcome.reasons : []
   if (reason === undefined) return undefined
   if ("interrupted" in reason) return "interrupted"
-  return "error" in reason ? nameOfError(reason.error, "_tag") : `defect: ${nameOfError(reason.defect, "name")}`
+  return "error" in reason
+    ? nameOfError(reason.error, { isTyped: true })
+    : `defect: ${nameOfError(reason.defect, { isTyped: false })}`
 }
+
+/** Lists an outcome's errors and defects as JSON. */
+export const errorsOf = (outcome: Outcome | undefined): ReadonlyArray<string> =>
+  outcome !== undefined && "reasons" in outcome
+    ? outcome.reasons.filter((reason) => !("interrupted" in reason)).map((reason) => JSON.stringify(reason))
+    : []
 
 export const abridge = (name: string): string => name.slice(0, maxNameLength).toWellFormed()
 
-/** Lists the latest entries in order. A child's step ends with its result. */
+/** Lists the latest entries in order. A child's step ends with its result, and has the call in which the child failed. */
 export const toTimeline = (entries: Entries): Pick<Ending, "omitted" | "steps"> => {
   const isShown = (entry: Entry): entry is Entry & Pick<Step, "kind"> =>
     shownKinds.includes(entry.kind) && !(entry.kind === "signal" && entries.has(idOf({ ...entry, kind: "child" })))
@@ -144,7 +163,7 @@ export const toTimeline = (entries: Entries): Pick<Ending, "omitted" | "steps"> 
         attempt: kind === "activity" ? attempt + retries : undefined,
         at,
         until: kind === "child" ? result?.at : until,
-        callId,
+        callId: result?.failedIn ?? callId,
         error: describeError(result?.outcome ?? outcome)
       }
     }

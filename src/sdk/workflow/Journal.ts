@@ -5,6 +5,7 @@
  *    inline run, which may share the commit of the workflow's result. No step and no caller sees it any earlier.
  * 2. Outcomes are handed over one at a time, in that order, so a replay takes the path of the first run.
  * 3. A running step is never interrupted for a replay. A wait parks, and the run ends only when no step is running.
+ * 4. The call that stores an error has logged it, because operators see only its name and that call's ID.
  *
  * After an outage, the execution's own time is behind the clock. Overdue signals and timers then keep their distance
  * from each other while steps are running, so the outage does not decide a race. */
@@ -14,9 +15,8 @@ import { Abandoned, type Ledger } from "./Ledger.ts"
 import type { Loaded } from "./Records.ts"
 import { type Demand, type Request, Requests } from "./Requests.ts"
 
-export interface Ended {
+export interface Ended extends Pick<History.Ending, "failedIn" | "result"> {
   readonly _tag: "Ended"
-  readonly result: Execution.Outcome
   readonly loaded: Loaded
   /** The count of the signals that `loaded` has. */
   readonly signals: number
@@ -70,15 +70,12 @@ const stalledPollMs = 60_000
 const passesPerTurn = 256
 const again = -Infinity
 
-const historyIsFull: Execution.Outcome = {
-  reasons: [{
-    defect: {
-      name: "WorkflowLimitError",
-      message: `the execution's history exceeds ${Execution.maxHistoryBytes} bytes: keep large data elsewhere, ` +
-        "or continue in a new execution"
-    }
-  }]
+const historyError = {
+  name: "WorkflowLimitError",
+  message: `the execution's history exceeds ${Execution.maxHistoryBytes} bytes: keep large data elsewhere, ` +
+    "or continue in a new execution"
 }
+const historyIsFull: Execution.Outcome = { reasons: [{ defect: historyError }] }
 /** Without a reason, each abort would capture a stack trace. */
 const closed = "the run has ended"
 const refusal: History.Name = { kind: "timeout", name: "history" }
@@ -192,9 +189,18 @@ export class Journal {
     return true
   }
 
+  /** Whether a result has an error that the stored failure lacks, such as a compensation's. No call has logged it yet. */
+  hasNewError(result: Execution.Outcome): boolean {
+    const known = History.errorsOf(this.ledger.find(History.failure)?.outcome)
+    return History.errorsOf(result).some((error) => !known.includes(error))
+  }
+
+  /** Log the result first if it `hasNewError`. */
   end(result: Execution.Outcome): void {
-    const { loaded, signals } = this.ledger
-    this.stop({ _tag: "Ended", result, loaded, signals, hasUnsaved: false })
+    const { loaded, options: { began }, signals } = this.ledger
+    const loggedIn = this.hasNewError(result) ? began.lock?.job : this.ledger.find(History.failure)?.callId
+    const failedIn = History.errorsOf(result).length > 0 ? loggedIn : undefined
+    this.stop({ _tag: "Ended", result, failedIn, loaded, signals, hasUnsaved: false })
   }
 
   /** Ends the run once its running steps have finished. The first verdict stands. A step that has led to it
@@ -383,7 +389,13 @@ export class Journal {
       name.kind === "activity" && this.ledger.find(refusal) === undefined
     if (!isRefused) return begin()
     this.ledger.add({ ...refusal, at: now })
+    this.#logFullHistory()
     this.finish(request, { outcome: historyIsFull })
+  }
+
+  #logFullHistory(): void {
+    const { id, workflow } = this.ledger.options.address
+    console.warn(`the workflow ${workflow} ${id} hit a limit: ${historyError.name}: ${historyError.message}`)
   }
 
   /** No step is running, and none may begin. */
@@ -427,6 +439,7 @@ export class Journal {
   #unwind(failure: Execution.Outcome): Next {
     const stored = this.ledger.find(History.failure)
     if (stored === undefined) {
+      if (failure === historyIsFull) this.#logFullHistory()
       this.#phase = { _tag: "failing", failure, isUrgent: true }
       this.ledger.add({ ...History.failure, at: this.now(), outcome: failure })
       return again

@@ -15,7 +15,7 @@ const isOutcome = (value: unknown): boolean => {
 
 const checks: Readonly<Record<Event["_tag"], (fields: Fields) => boolean>> = {
   Start: ({ key = "", payload }) => isText(payload) && isText(key),
-  Signal: ({ name, outcome }) => isText(name) && isOutcome(outcome),
+  Signal: ({ failedIn = "", name, outcome }) => isText(name) && isOutcome(outcome) && isText(failedIn),
   Interrupt: ({ incarnation, mode }) => isText(incarnation) && (mode === "safe" || mode === "unsafe"),
   Retry: ({ incarnation, runs }) => isText(incarnation) && Number.isInteger(runs),
   Adopt: ({ fence, until }) => isText(fence) && Number.isFinite(until),

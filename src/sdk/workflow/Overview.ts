@@ -44,7 +44,7 @@ export interface Detail extends Listed, Pick<History.Ending, "omitted" | "steps"
   readonly isInterrupted: boolean
   /** Names the error that it failed or was suspended with. */
   readonly error: string | undefined
-  /** The job that is running it, or that failed to. */
+  /** The call that is running it, or whose logs have its error or its problem. */
   readonly callId: string | undefined
   readonly parents: ReadonlyArray<Execution.Address>
 }
@@ -171,17 +171,20 @@ export const describe = async (
   const execution = await executions.read({ workflow, id })
   if (execution === undefined) return undefined
 
-  const { awaits = [], cause, incarnation, interrupt, lock, parents, state } = execution
+  const { awaits = [], cause, failedIn, incarnation, interrupt, lock, parents, state } = execution
   const ending = await executions.readEnding(execution)
   const { omitted, steps } = ending ?? History.toTimeline((await executions.load(incarnation)).entries)
+  const error = History.describeError(ending?.result ?? cause)
+  // 0.11.0 recorded only the calls of steps.
+  const failedStep = state === "failed" ? steps.findLast((step) => step.error === error) : undefined
   return {
     ...toListed({ workflow, id }, state, summarize(execution)),
     steps,
     omitted,
     awaits,
     isInterrupted: interrupt !== undefined,
-    error: History.describeError(ending?.result ?? cause),
-    callId: lock?.job,
+    error,
+    callId: lock?.job ?? failedIn ?? ending?.failedIn ?? failedStep?.callId,
     parents: parents.map((parent) => ({ workflow: parent.workflow, id: parent.id }))
   }
 }

@@ -308,6 +308,6 @@ describe.runIf(isSupported)("an execution", () => {
     await using world = await start(Order.toLayer(() => Effect.fail("password")))
     const id = String(await world.call(order))
     await world.advance(1000)
-    expect((await Overview.describe(world.executions, { workflow: "Order", id }))?.error).toBe("an error")
+    expect((await Overview.describe(world.executions, { workflow: "Order", id }))?.error).toBe("a string")
   })
 })

@@ -71,6 +71,18 @@ const interruptChildren = (run: Run): Effect.Effect<void> => {
   return hasChildren ? Steps.perform(run, "interrupt its children", interrupt) : Effect.void
 }
 
+/** A success that cannot be stored is a defect, which only its `outcome` has. */
+const causeOf = (exit: AnyExit, outcome: Execution.Outcome): Cause.Cause<unknown> =>
+  Exit.isFailure(exit) ? exit.cause : Outcomes.toCause("reasons" in outcome ? outcome.reasons : [])
+
+const logFailure = (cause: Cause.Cause<unknown>): Effect.Effect<void> => Effect.logWarning("workflow failed", cause)
+
+/** `outcome` is the stored form of `exit`, which has the stack traces. */
+const end = ({ journal }: Run, exit: AnyExit, outcome: Execution.Outcome): Effect.Effect<void> => {
+  const store = Effect.sync(() => journal.end(outcome))
+  return journal.hasNewError(outcome) ? Effect.andThen(logFailure(causeOf(exit, outcome)), store) : store
+}
+
 /** Tells the journal how the body has ended. Returns the outcome of a success that stands. */
 const report = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, exit: AnyExit) {
   const { instance: { suspended, workflow }, journal } = run
@@ -79,11 +91,10 @@ const report = /* @__PURE__ */ Effect.fnUntraced(function*(run: Run, exit: AnyEx
   const outcome = yield* Outcomes.encodeResult(workflow, exit)
   if (!("reasons" in outcome)) return journal.succeed() ? outcome : undefined
 
-  // A success that cannot be stored is a defect.
-  const failure = Exit.isFailure(exit) ? exit.cause : Outcomes.toCause(outcome.reasons)
+  const failure = causeOf(exit, outcome)
   const isInterruption = Cause.hasInterruptsOnly(failure)
   const outage = Steps.findOutage(failure)
-  if (!isInterruption) yield* Effect.logWarning("workflow failed", failure)
+  if (!isInterruption) yield* logFailure(failure)
 
   const suspends = isInterruption ? suspended : Context.get(workflow.annotations, Workflow.SuspendOnFailure)
   if (outage !== undefined) journal.stop(outage)
@@ -143,11 +154,16 @@ export const run = async (handler: Handler, ledger: Ledger, context: Context.Con
     if (journal.isClosed) return Effect.void
     if (Exit.isFailure(exit)) return Effect.sync(() => journal.stop(Steps.uncaptured(exit.cause)))
     const result = exit.value
-    if (result._tag === "Suspended") return Effect.sync(() => journal.stop(Steps.toSuspension(self, result.cause)))
+    if (result._tag === "Suspended") {
+      const { cause } = result
+      const suspend = Effect.sync(() => journal.stop(Steps.toSuspension(self, cause)))
+      return cause === undefined ? suspend : Effect.andThen(logFailure(cause), suspend)
+    }
+
     const outcome = Exit.isSuccess(result.exit) && decided !== undefined
       ? Effect.succeed(decided)
       : Outcomes.encodeResult(workflow, result.exit)
-    return Effect.map(outcome, (each) => journal.end(each))
+    return Effect.flatMap(outcome, (each) => end(self, result.exit, each))
   })
   const own = context.pipe(
     Context.add(WorkflowInstance, instance),

@@ -13,6 +13,7 @@ import * as Workflow from "effect/workflow/Workflow"
 import { WorkflowInstance } from "effect/workflow/WorkflowEngine"
 import * as OptionDefaults from "../../../contract/options/OptionDefaults.ts"
 import type * as Execution from "../Execution.ts"
+import { toResultSignal } from "../Executions.ts"
 import * as History from "../History.ts"
 import { Abandoned } from "../Ledger.ts"
 import { LimitError } from "../Records.ts"
@@ -32,6 +33,8 @@ class Retry {
   }
 }
 
+/** A suspension's cause is part of the execution's record, which every step reads. */
+const maxCauseLength = 4096
 const platformErrors: ReadonlyArray<unknown> = ["KvError", "NamespaceError", "EnqueueError"]
 const durations = /* @__PURE__ */ new WeakMap<DurableDeferred.Any, Duration.Duration>()
 
@@ -54,8 +57,13 @@ export const toSuspension = (run: Run, cause: Cause.Cause<unknown> | undefined):
   if (cause === undefined) {
     return { _tag: "Waiting", signals: run.journal.ledger.signals, awaits: [], wakeAt: undefined }
   }
-  const outcome = Outcomes.fromExit(Exit.die(Cause.squash(cause)))
-  return { _tag: "Suspended", cause: JSON.stringify(outcome).length <= 4096 ? outcome : undefined }
+  const error = Cause.squash(cause)
+  const outcome = Outcomes.fromExit(Exit.die(error))
+  if (JSON.stringify(outcome).length <= maxCauseLength) return { _tag: "Suspended", cause: outcome }
+
+  const name = History.abridge(error instanceof Error ? error.name : "Error")
+  const defect = { name, message: "the error is too large to store: see the function's logs" }
+  return { _tag: "Suspended", cause: { reasons: [{ defect }] } }
 }
 
 /** Effect decodes the exit too, but would fail the workflow. */
@@ -102,7 +110,10 @@ const tryActivity = /* @__PURE__ */ Effect.fnUntraced(function*(
   const retryAt = value instanceof Retry
     ? Math.round(run.journal.now() + backoffMs * 2 ** retries * (1 + jitterOf(run) / 2))
     : undefined
-  return { outcome: Outcomes.normalize("an activity's result", outcome), retryAt }
+  const stored = Outcomes.normalize("an activity's result", outcome)
+  const isReplaced = "reasons" in stored && History.describeError(stored) !== History.describeError(outcome)
+  if (isReplaced) yield* log(Outcomes.toCause(stored.reasons))
+  return { outcome: stored, retryAt }
 })
 
 /** Returns a number from 0 to 1 that differs between executions. */
@@ -128,9 +139,11 @@ export const runActivity = /* @__PURE__ */ Effect.fnUntraced(function*(
 
 /** Runs an operation on the store and the queue. A limit is the caller's defect, and any other error stops the run. */
 const operate = (run: Run, operation: () => Promise<Done>): Effect.Effect<Done> =>
-  Effect.promise(() =>
-    run.journal.ledger.persist(operation).catch((error: Error): Done =>
-      error instanceof LimitError ? { outcome: Outcomes.fromExit(Exit.die(error)) } : { stop: error }
+  Effect.tryPromise({ try: () => run.journal.ledger.persist(operation), catch: (error) => error as Error }).pipe(
+    Effect.catch((error): Effect.Effect<Done> =>
+      error instanceof LimitError
+        ? Effect.as(Effect.logWarning("step failed", Cause.die(error)), { outcome: Outcomes.fromExit(Exit.die(error)) })
+        : Effect.succeed({ stop: error })
     )
   )
 
@@ -213,7 +226,7 @@ export const runChild = /* @__PURE__ */ Effect.fnUntraced(function*(
     })
     const ending = isAwaited && execution !== undefined ? await executions.readEnding(execution) : undefined
     if (ending !== undefined) {
-      const event = { _tag: "Signal", name, outcome: ending.result, incarnation } as const
+      const event = toResultSignal(address, ending, incarnation)
       await executions.update(own, (old, tx) => executions.apply(old, event, tx))
     }
     return { outcome: {}, linked: isDetached || run.journal.isEnding ? undefined : address }

@@ -114,19 +114,27 @@ const attempt = async (run: Run, step: Step, request: Request): Promise<void> =>
   const { address } = journal.ledger.options
   const controller = new AbortController()
   const subject = `the step ${History.abridge(step.name.name)}`
-  try {
-    await countStop(run, request)
-    await step.prepare?.()
-    const value = await call(run, step, request, controller)
-    journal.finish(request, { outcome: Values.succeed(`the result of ${subject}`, value) })
-  } catch (error) {
+  const log = (error: unknown): void =>
     console.warn(
       `${subject} of ${address.workflow} ${address.id} failed in attempt ${(step.name.retries ?? 0) + 1}:`,
       error
     )
+
+  try {
+    await countStop(run, request)
+    await step.prepare?.()
+    const value = await call(run, step, request, controller)
+    const outcome = Values.succeed(`the result of ${subject}`, value)
+    if ("reasons" in outcome) log(Values.errorOf(outcome))
+    journal.finish(request, { outcome })
+  } catch (error) {
+    log(error)
     const fields = await findRetry(run, step, error, controller.signal).then(
       (retryAt) => ({ outcome: Values.fail(error), retryAt }),
-      (invalid: unknown) => ({ outcome: Values.fail(invalid) })
+      (invalid: unknown) => {
+        log(invalid)
+        return { outcome: Values.fail(invalid) }
+      }
     )
     journal.finish(request, fields)
   }

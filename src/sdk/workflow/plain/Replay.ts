@@ -172,9 +172,12 @@ export const run = async (body: Body, ledger: Ledger): Promise<Verdict> => {
     throw new Abandoned(`an Effect workflow began it: give the class ${workflow} another name, and restore that one`)
   }
 
+  const log = (error: unknown): void => console.warn(`the workflow ${workflow} ${id} failed:`, error)
   const unwind = async (failure: Execution.Outcome): Promise<void> => {
     await self.endBody({ keepsSteps: false })
-    journal.end(await rollBack(self, steps.undos, failure))
+    const result = await rollBack(self, steps.undos, failure)
+    if (journal.hasNewError(result)) log(Values.errorOf(result))
+    journal.end(result)
   }
   const self = new Run(ledger, (failure) => void unwind(failure))
   const { journal } = self
@@ -186,7 +189,7 @@ export const run = async (body: Body, ledger: Ledger): Promise<Verdict> => {
     self.arrive("end")
     if (journal.isClosed) return
     if ("reasons" in outcome) {
-      if (!journal.hasFailed) console.warn(`the workflow ${workflow} ${id} failed:`, error ?? Values.errorOf(outcome))
+      if (!journal.hasFailed) log(error ?? Values.errorOf(outcome))
       return journal.fail(outcome)
     }
     if (!journal.succeed()) return
