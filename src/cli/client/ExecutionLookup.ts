@@ -66,7 +66,7 @@ export const resolve = Effect.fnUntraced(function*(server: URL, selector: Select
   }
 
   return yield* new CommandError({
-    reason: "ambiguous",
+    reason: "bad-request",
     message: [`several executions have the key ${quoted}:`, ...matches.map(describeCandidate)].join("\n"),
     remedy: "Repeat the command with the ID and flags of one of them."
   })

@@ -1,8 +1,9 @@
 /** Formats plans and lists of projects. */
-import { abridge } from "../../os/text/Phrase.ts"
+import { abridge, pluralize } from "../../os/text/Phrase.ts"
 import * as ProjectSchemas from "../../platform/api/ProjectSchemas.ts"
 import * as Report from "../output/Report.ts"
 import * as Table from "../output/Table.ts"
+import * as ProjectOption from "./ProjectOption.ts"
 
 type Changes = ReadonlyArray<ProjectSchemas.Change>
 
@@ -37,9 +38,20 @@ export const totals = (all: Changes): string =>
     return length === 0 ? [] : [`${length} ${status}`]
   }).join(", ") || "no changes"
 
-const stateOf = ({ revisions }: ProjectSchemas.Listed): Table.Cell => {
-  const { state = "complete" } = revisions.at(-1) ?? {}
-  return state === "complete" ? "live" : { text: `${state} or interrupted`, color: "yellow" }
+/** The state of a project's current revision. */
+const currentStateOf = ({ differing }: ProjectSchemas.Listed): Table.Cell =>
+  differing === undefined ? "live" : { text: `live, except ${pluralize(differing.length, "function")}`, color: "yellow" }
+
+const stateOf = (listed: ProjectSchemas.Listed): Table.Cell => {
+  const { state = "complete" } = listed.revisions.at(-1) ?? {}
+  return state === "complete" ? currentStateOf(listed) : { text: `${state} or interrupted`, color: "yellow" }
+}
+
+const describeDiffering = ({ differing, preview, project, revision }: ProjectSchemas.Listed): string => {
+  if (differing === undefined) return ""
+  const owner = ProjectOption.format({ name: project, ...preview !== undefined && { preview } })
+  return `\n\nchanged or removed since revision ${revision}: ${Table.clean(abridge(differing, 20))}\n` +
+    `return to it with: shoal rollback ${owner} --to ${revision}`
 }
 
 const labelOf = (revision: ProjectSchemas.Revision | undefined): string => {
@@ -47,23 +59,18 @@ const labelOf = (revision: ProjectSchemas.Revision | undefined): string => {
   return revision?.commit ?? (revision?.isManual === true ? "changes to single functions" : "-")
 }
 
-export const history = ({ revision, revisions, undone = [] }: ProjectSchemas.Listed, style: Table.Style): string =>
-  Table.render(
-    ["REVISION", "TIME", "STATE", "COMMIT"],
-    [...revisions, ...undone].sort((a, b) => b.number - a.number).map((each) => [
-      String(each.number),
-      Report.time(each.at),
-      each.state !== "complete"
-        ? each.state
-        : undone.includes(each)
-        ? "rolled back"
-        : each.number === revision
-        ? "live"
-        : "-",
-      labelOf(each)
-    ]),
-    style
-  )
+export const history = (listed: ProjectSchemas.Listed, style: Table.Style): string => {
+  const { revision, revisions, undone = [] } = listed
+  const describeState = (each: ProjectSchemas.Revision): Table.Cell => {
+    if (each.state !== "complete") return each.state
+    if (undone.includes(each)) return "rolled back"
+    return each.number === revision ? currentStateOf(listed) : "-"
+  }
+
+  const rows = [...revisions, ...undone].sort((a, b) => b.number - a.number)
+    .map((each) => [String(each.number), Report.time(each.at), describeState(each), labelOf(each)])
+  return Table.render(["REVISION", "TIME", "STATE", "COMMIT"], rows, style) + describeDiffering(listed)
+}
 
 export const list = (all: ReadonlyArray<ProjectSchemas.Listed>, style: Table.Style): string =>
   all.length === 0 ? "no projects; declare one in shoal.json and run `shoal deploy`" : Table.render(

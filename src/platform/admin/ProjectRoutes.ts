@@ -10,7 +10,9 @@ import type * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import { iso } from "../api/RolloutView.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as CompressedBundle from "../deploy/CompressedBundle.ts"
+import * as Domains from "../domains/Domains.ts"
 import * as ProjectDeploy from "../projects/ProjectDeploy.ts"
+import * as ProjectDrift from "../projects/ProjectDrift.ts"
 import * as ProjectRecord from "../projects/ProjectRecord.ts"
 import * as ProjectRollback from "../projects/ProjectRollback.ts"
 import * as Projects from "../projects/Projects.ts"
@@ -63,12 +65,21 @@ const listRevisions = (record: ProjectRecord.ProjectRecord): Pick<ProjectSchemas
   }
 }
 
-/** Describes every project and preview that a token covers, including the removed projects that have a history. */
-const describeAll = Effect.fnUntraced(function*(grant: Grant.Grant | undefined) {
+/** A history that has yet to reach this node must not hide the other projects. */
+const findDiffering = (record: ProjectRecord.ProjectRecord, live: ProjectDrift.Live) =>
+  Effect.catch(ProjectDrift.find(record, live), ({ detail }) =>
+    Effect.logDebug("cannot compare a project with its revision").pipe(
+      Effect.annotateLogs({ project: ProjectNames.keyOf(record.owner), cause: detail }),
+      Effect.as([])
+    ))
+
+/** Describes the wanted projects and previews, including the removed projects that have a history. */
+const describeAll = Effect.fnUntraced(function*(isWanted: (owner: ProjectNames.Owner) => boolean) {
   yield* (yield* Catalog).refresh
-  const members = (yield* Projects.liveVersions).flatMap(({ name, options }) =>
-    options?.project ? [{ name, owner: options.project }] : []
+  const members = (yield* Projects.liveVersions).flatMap((manifest) =>
+    manifest.options?.project ? [{ manifest, owner: manifest.options.project }] : []
   )
+  const domains = new Map((yield* Domains.list).map((each) => [each.domain, each.function]))
   const byKey = Map.groupBy(members, ({ owner }) => ProjectNames.keyOf(owner))
 
   // A backup has the functions, but not the records.
@@ -77,25 +88,29 @@ const describeAll = Effect.fnUntraced(function*(grant: Grant.Grant | undefined) 
     ...(yield* Projects.records).filter(({ isRemoving }) => !isRemoving)
   ]
   const records = new Map(all.map((record) => [`${record.owner.name} ${record.owner.preview ?? ""}`, record]))
-  return [...records].sort(([a], [b]) => a < b ? -1 : 1).filter(([, { owner }]) => Grant.coversProject(grant, owner))
-    .map(([, record]) => {
-      const functions = byKey.get(ProjectNames.keyOf(record.owner))?.map(({ name }) => name) ?? []
+  const wanted = [...records].sort(([a], [b]) => a < b ? -1 : 1).filter(([, { owner }]) => isWanted(owner))
+  return yield* Effect.forEach(wanted, ([, record]) => {
+    const own = byKey.get(ProjectNames.keyOf(record.owner))?.map(({ manifest }) => manifest) ?? []
+    const functions = own.map(({ name }) => name)
+    return Effect.map(findDiffering(record, { members: own, domains }), (differing) => {
       const listed: ProjectSchemas.Listed = {
         ...Projects.summarize(record),
         ...record.isEnvironment && { isEnvironment: true },
         functions,
+        ...differing.length > 0 && { differing },
         ...listRevisions(record)
       }
       return { listed, isRemoved: functions.length === 0 && ProjectRecord.removedAt(record) !== undefined }
     })
+  })
 })
 
 export const list = ({ grant }: RouteRequest<"projects.list">) =>
-  Effect.map(describeAll(grant), (all) => all.flatMap(({ isRemoved, listed }) => isRemoved ? [] : [listed]))
+  Effect.map(describeAll((owner) => Grant.coversProject(grant, owner)), (all) => all.flatMap(({ isRemoved, listed }) => isRemoved ? [] : [listed]))
 
 export const show = Effect.fnUntraced(function*(request: RouteRequest<"projects.show">) {
   const { name } = yield* authorize(request, {})
-  const found = (yield* describeAll(request.grant)).find(({ listed }) => listed.project === name && !listed.preview)
+  const [found] = yield* describeAll((owner) => ProjectNames.isSame(owner, { name }))
   return found?.listed ?? (yield* AdminError.of("no-version", `the project ${name} has no history`))
 })
 

@@ -145,6 +145,8 @@ export const Listed = Schema.Struct({
   /** Whether the preview is a lasting one, such as staging. */
   isEnvironment: Schema.optionalKey(Schema.Boolean),
   functions: Schema.Array(Schema.String),
+  /** The functions whose version or declared domains differ from `revision`, including removed ones. Absent if none do. */
+  differing: Schema.optionalKey(Schema.Array(Schema.String)),
   /** Oldest first. A state other than `complete` means that the change is running, or was interrupted. */
   revisions: Schema.Array(Revision),
   /** The revisions that were rolled back, and that can be restored. */
