@@ -8,13 +8,24 @@ const thread = `
   try {
     parentPort.postMessage({ code: stripTypeScriptTypes(workerData) })
   } catch (error) {
-    parentPort.postMessage({ problem: String(error.message) })
+    parentPort.postMessage({ problem: String(error.message), stack: String(error.stack) })
   }`
 
-type StripResult = { readonly code: string } | { readonly problem: string }
+interface Failure {
+  readonly problem: string
+  readonly stack: string
+}
 
-/** Fails on a syntax error, or on syntax that cannot simply be erased, such as `enum`. */
-export const strip = (source: Uint8Array): Effect.Effect<Uint8Array, string> =>
+type StripResult = { readonly code: string } | Failure
+
+/** Node reports the line only at the start of the error's stack. */
+const describe = ({ problem, stack }: Failure, file: string): string => {
+  const line = /^.*:(\d+)\n/.exec(stack)?.[1]
+  return `${problem} (${file}${line === undefined ? "" : `:${line}`})`
+}
+
+/** Fails on a syntax error, or on syntax that cannot simply be erased, such as `enum`. `file` names the source in that error. */
+export const strip = (source: Uint8Array, file: string): Effect.Effect<Uint8Array, string> =>
   Effect.callback((resume) => {
     const worker = new Worker(thread, {
       eval: true,
@@ -25,7 +36,7 @@ export const strip = (source: Uint8Array): Effect.Effect<Uint8Array, string> =>
     worker.on(
       "message",
       (result: StripResult) =>
-        resume("code" in result ? Effect.succeed(new TextEncoder().encode(result.code)) : Effect.fail(result.problem))
+        resume("code" in result ? Effect.succeed(new TextEncoder().encode(result.code)) : Effect.fail(describe(result, file)))
     )
     worker.on("error", (error) => resume(Effect.fail(error instanceof Error ? error.message : "the parser failed")))
     return Effect.promise(() => worker.terminate())

@@ -3,7 +3,7 @@ import * as Effect from "effect/Effect"
 import * as TypeScript from "../../src/bundler/TypeScript.ts"
 
 const strip = (text: string) =>
-  Effect.map(TypeScript.strip(new TextEncoder().encode(text)), (code) => new TextDecoder().decode(code))
+  Effect.map(TypeScript.strip(new TextEncoder().encode(text), "cart.ts"), (code) => new TextDecoder().decode(code))
 
 describe("TypeScript", () => {
   it.live("strips types and preserves positions", () =>
@@ -16,7 +16,7 @@ describe("TypeScript", () => {
 
   it.live("reports invalid and non-erasable syntax", () =>
     Effect.gen(function*() {
-      assert.match(yield* Effect.flip(strip("const = 1")), /\S/)
-      assert.match(yield* Effect.flip(strip("enum A { b }")), /enum/)
+      assert.match(yield* Effect.flip(strip("\nconst = 1")), /\S \(cart\.ts:2\)$/)
+      assert.match(yield* Effect.flip(strip("enum A { b }")), /enum.* \(cart\.ts:1\)$/)
     }))
 })

@@ -196,7 +196,7 @@ describe("ExecutorPool", () => {
       const bundlePath = Path.join(folder, "broken")
       Fs.writeFileSync(bundlePath, "export const fine = 1\nexport const = 2\n")
       const refused = await pool.start(Calls.spec("syntax", { bundlePath })).then(() => "started", String)
-      assert.match(refused, /broken:2\nexport const = 2\n.*SyntaxError: Unexpected token '='/s)
+      assert.match(refused, /SyntaxError: Unexpected token '=' \(syntax\.js:2\)\nexport const = 2\n +\^/)
     }))
 
   it("rejects starts beyond its capacity", async () => {

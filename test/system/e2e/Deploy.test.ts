@@ -52,6 +52,31 @@ describe("a deploy", () => {
     assert.lengthOf(versions, 1)
   })
 
+  const mistakes = [
+    ["a syntax error", "const a = 1\nconst = 2\n", {}, /: SyntaxError: .* \(dropped\.js:2\)\nconst = 2\n +\^$/],
+    ["one in a group", "\n\nconst = 2", { options: { group: "main" } }, /: SyntaxError: .* \(dropped\.js:3\)/],
+    ["one in a long line", `\n${"0;".repeat(5000)} const = 2`, {}, /: SyntaxError: .* \(dropped\.js:2\)$/],
+    ["an early end", "export default () => {\n", {}, /: SyntaxError: Unexpected end of input \(dropped\.js:2\)/],
+    ["one in TypeScript", "let a: 1\nconst = 2\n", { typescript: true }, /\(dropped\.ts:2\)$/],
+    ["a missing export", `\nimport { nope } from "node:fs"`, {}, /: SyntaxError: .*'nope' \(dropped\.js:2\)/],
+    ["a missing package", `import "nope"`, {}, /'nope' imported from dropped\.js/],
+    ["a missing file", `import "./nope.js"`, {}, /'\.\/nope\.js' imported from dropped\.js/]
+  ] as const
+
+  it.each(mistakes)("names the function, and not its bundle, for %s in a raw file", async (_, code, more, expected) => {
+    const response = await fetch(`${cluster.node("n1").http}/system/functions`, {
+      method: "POST",
+      headers: { "content-type": "application/json", authorization: `Bearer ${site.env["SHOAL_TOKEN"]}` },
+      body: JSON.stringify({ service: "dropped", bundle: btoa(code), ...more })
+    })
+    const { lines = [], message } = Object(await response.json())
+    assert.match(message, expected)
+    for (const text of [message, ...lines]) {
+      assert.notMatch(text, /[0-9a-f]{64}/)
+      assert.notInclude(text, cluster.folder)
+    }
+  })
+
   it("has no effect if the client disconnects while the function loads", async () => {
     const node = cluster.node("n2")
     const path = await write("hangs.ts", `console.log("begins to load")\nawait new Promise(() => {})\nexport default 1`)

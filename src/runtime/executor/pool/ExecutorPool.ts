@@ -36,7 +36,7 @@ import * as NodeCheck from "./NodeCheck.ts"
 import { Quarantine } from "./Quarantine.ts"
 import { Spares } from "./Spares.ts"
 import {
-  addSyntaxLocation,
+  explainFailure,
   closedError,
   describeStarvation,
   isReason,
@@ -372,7 +372,7 @@ export class ExecutorPool implements Executor.Executor {
       const stopped = worker.stop("the instance failed to start")
       await Promise.race([stopped, Clock.sleep(this.#clock, Lifecycle.failedStopMs, { ref: false })])
       if (loading.hasLost(startupMs)) throw startError("capacity", describeStarvation(loading.waitedMs))
-      throw isApp(spec) ? error : await addSyntaxLocation(this.#clock, error, spec)
+      throw isApp(spec) ? error : await explainFailure(this.#clock, error, spec)
     } finally {
       spec.signal?.removeEventListener("abort", cancel)
     }

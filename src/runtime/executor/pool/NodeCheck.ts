@@ -1,7 +1,6 @@
 /** Diagnoses a failed start by running Node.js in a separate process and reading its error output. */
 import { execFile } from "node:child_process"
 import * as Fs from "node:fs"
-import * as Path from "node:path"
 import process from "node:process"
 import type * as Clock from "../../../os/Clock.ts"
 
@@ -31,11 +30,11 @@ const captureStderr = (
     else Fs.createReadStream(input).on("error", () => stdin.end()).pipe(stdin)
   })
 
-/** Returns the bundle's syntax error with its location, if it has one. */
+/** Returns Node's report of the bundle's syntax error, if it has one. It begins with `[stdin]:LINE`. */
 export const syntax = async (clock: Clock.Clock, bundlePath: string): Promise<string | undefined> => {
   const output = await captureStderr(clock, ["--input-type=module", "--check", "-"], { input: bundlePath })
   const [report = ""] = output.split(/\n {4}at /)
-  return report.startsWith("[stdin]") ? report.replace("[stdin]", Path.basename(bundlePath)) : undefined
+  return report.startsWith("[stdin]") ? report : undefined
 }
 
 /** Returns the error if Node.js cannot start with these environment variables. */

@@ -1,5 +1,6 @@
 /** Describes why an instance failed to start. */
 import * as Path from "node:path"
+import { pathToFileURL } from "node:url"
 import * as Executor from "../../../contract/protocol/Executor.ts"
 import type * as Clock from "../../../os/Clock.ts"
 import * as Control from "../channel/Control.ts"
@@ -34,16 +35,39 @@ export const sandboxFailure = (error: unknown): Executor.ExitReason => ({
   message: `its sandbox could not be created: ${error instanceof Error ? error.message : String(error)}`
 })
 
-/** Adds the location of a syntax error, which `import` does not report. */
-export const addSyntaxLocation = async (
-  clock: Clock.Clock,
-  error: unknown,
-  { bundlePath }: Executor.StartSpec
-): Promise<unknown> => {
-  if (!Executor.isStartError(error) || !error.message.startsWith("SyntaxError")) return error
-  if (error.message.includes(Path.basename(bundlePath))) return error
-  const place = await NodeCheck.syntax(clock, bundlePath)
-  return place === undefined ? error : startError(error.reason, place)
+/** Matches the start of Node's report of a syntax error: its file and line, and that line's code. */
+const syntaxReport = /^\S+:(\d+)\n(.*\n[ \t]*\^+(?=\n))?/
+/** A longer line is minified, and would only hide the error. */
+const maxExcerpt = 300
+
+/** Puts a syntax error first, followed by its location and its code. `import` reports those only for a missing export. */
+const locateSyntaxError = async (clock: Clock.Clock, message: string, { bundlePath, name }: Executor.StartSpec) => {
+  const hasReport = message.startsWith(pathToFileURL(bundlePath).href)
+  const start = hasReport ? message.search(/^SyntaxError/m) : 0
+  if (start === -1 || !message.startsWith("SyntaxError", start)) return message
+
+  const report = hasReport ? message : await NodeCheck.syntax(clock, bundlePath)
+  const [, line, code = ""] = syntaxReport.exec(report ?? "") ?? []
+  if (line === undefined) return message
+
+  const [error, ...rest] = message.slice(start).split("\n")
+  const excerpt = code === "" || code.length > maxExcerpt ? [] : [code]
+  return [`${error} (${name}.js:${line})`, ...excerpt, ...rest].join("\n")
+}
+
+/** Stack frames keep their paths, so that `StartupError` can tell bundled code from the author's source. */
+const hidePaths = (message: string, { bundlePath, name }: Executor.StartSpec): string => {
+  const url = pathToFileURL(bundlePath).href
+  const hide = (line: string): string =>
+    line.replaceAll(url, `${name}.js`).replaceAll(bundlePath, `${name}.js`)
+      .replaceAll(new URL(".", url).href, "./").replaceAll(Path.dirname(bundlePath) + Path.sep, "./")
+  return message.split("\n").map((line) => /^ +at /.test(line) ? line : hide(line)).join("\n")
+}
+
+/** Rewrites a handler's failure for its author, who knows neither the bundle's digest nor the node's directories. */
+export const explainFailure = async (clock: Clock.Clock, error: unknown, spec: Executor.StartSpec): Promise<unknown> => {
+  if (!Executor.isStartError(error) || error.reason !== "import-failed") return error
+  return startError(error.reason, hidePaths(await locateSyntaxError(clock, error.message, spec), spec), error.exitCode)
 }
 
 export const isReason = (value: unknown): value is Executor.ExitReason =>

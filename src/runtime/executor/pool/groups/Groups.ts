@@ -18,7 +18,7 @@ import * as HostEnvironment from "../HostEnvironment.ts"
 import type { Hosts } from "../Hosts.ts"
 import type * as Launcher from "../Launcher.ts"
 import type { MemoryBudget } from "../MemoryBudget.ts"
-import { addSyntaxLocation, closedError, isReason, sandboxFailure, startError } from "../StartFailure.ts"
+import { explainFailure, closedError, isReason, sandboxFailure, startError } from "../StartFailure.ts"
 import type { GroupedInstance, Refusal } from "./GroupedInstance.ts"
 import { GroupHost } from "./GroupHost.ts"
 import * as GroupPolicy from "./GroupPolicy.ts"
@@ -192,7 +192,7 @@ export class Groups {
     } catch (error) {
       void member.stop("the instance failed to start")
       await Clock.sleep(clock, lastLinesMs)
-      throw this.#isClosed ? closedError() : await addSyntaxLocation(clock, error, spec)
+      throw this.#isClosed ? closedError() : await explainFailure(clock, error, spec)
     } finally {
       spec.signal?.removeEventListener("abort", cancel)
     }
