@@ -64,12 +64,12 @@ describe("a deploy", () => {
   ] as const
 
   it.each(mistakes)("names the function, and not its bundle, for %s in a raw file", async (_, code, more, expected) => {
-    const response = await fetch(`${cluster.node("n1").http}/system/functions`, {
+    const response = await cluster.node("n1").call("/system/functions", {
       method: "POST",
-      headers: { "content-type": "application/json", authorization: `Bearer ${site.env["SHOAL_TOKEN"]}` },
+      headers: { "content-type": "application/json" },
       body: JSON.stringify({ service: "dropped", bundle: btoa(code), ...more })
     })
-    const { lines = [], message } = Object(await response.json())
+    const { lines = [], message } = JSON.parse(response.body)
     assert.match(message, expected)
     for (const text of [message, ...lines]) {
       assert.notMatch(text, /[0-9a-f]{64}/)
