@@ -36,7 +36,9 @@ export const strip = (source: Uint8Array, file: string): Effect.Effect<Uint8Arra
     worker.on(
       "message",
       (result: StripResult) =>
-        resume("code" in result ? Effect.succeed(new TextEncoder().encode(result.code)) : Effect.fail(describe(result, file)))
+        resume(
+          "code" in result ? Effect.succeed(new TextEncoder().encode(result.code)) : Effect.fail(describe(result, file))
+        )
     )
     worker.on("error", (error) => resume(Effect.fail(error instanceof Error ? error.message : "the parser failed")))
     return Effect.promise(() => worker.terminate())

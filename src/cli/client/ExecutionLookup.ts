@@ -40,7 +40,7 @@ const findById = (server: URL, { function: name, id, workflow }: Selector) =>
     params: { id },
     query: { function: name, workflow },
     reads: Execution
-  }).pipe(Effect.catchIf(({ reason }) => reason === "no-execution", () => Effect.undefined))
+  }).pipe(Effect.catchIf(({ answer }) => answer?.["reason"] === "no-execution", () => Effect.undefined))
 
 const describeCandidate = ({ function: name, id, state, workflow }: Execution): string =>
   Table.clean(`  ${id} --function ${name} --workflow ${workflow} (${state})`)
@@ -61,7 +61,11 @@ export const resolve = Effect.fnUntraced(function*(server: URL, selector: Select
       message: `no execution has the ID or key ${quoted}, or it has expired; run \`shoal workflows list\``
     })
   }
-  if (matches.every((each) => each.id === first.id && each.function === first.function && each.workflow === first.workflow)) {
+  if (
+    matches.every((each) =>
+      each.id === first.id && each.function === first.function && each.workflow === first.workflow
+    )
+  ) {
     return first
   }
 

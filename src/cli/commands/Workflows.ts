@@ -48,7 +48,7 @@ export const counts = (flags: Inspect.Flags) =>
 interface ListFlags extends Inspect.Flags {
   readonly name: string | undefined
   readonly workflow: string | undefined
-  readonly key: string | undefined
+  readonly executionKey: string | undefined
   readonly state: ReadonlyArray<string>
   readonly limit: string | undefined
 }
@@ -78,7 +78,7 @@ const describeList = (all: ReadonlyArray<ExecutionLookup.Execution>, limit: numb
   const table = Table.render(head, all.map(toRow), style, ["SINCE"])
   return all.length < limit
     ? table
-    : `${table}\nshowing the first ${limit}; use --limit, --state, --workflow or --key to see others`
+    : `${table}\nshowing the first ${limit}; use --limit, --state, --workflow or --execution-key to see others`
 }
 
 export const list = Effect.fn("Workflows.list")(function*(flags: ListFlags) {
@@ -91,12 +91,12 @@ export const list = Effect.fn("Workflows.list")(function*(flags: ListFlags) {
     return yield* usage(`--limit: expected an integer from 1 to ${WorkflowSchemas.maxLimit}`)
   }
 
-  const { key, name, workflow } = flags
+  const { executionKey: key, name, workflow } = flags
   const query = { limit, state: flags.state.filter(isState), function: name, workflow, key }
   const { json, read } = yield* AdminClient.send(yield* AdminClient.server(flags), "GET /system/executions", { query })
   const all = yield* read(Schema.Array(ExecutionLookup.Execution))
   if (key !== undefined && all.some(ExecutionLookup.isFromOldNode)) {
-    return yield* new CommandError({ message: "--key needs a node with Shoal 0.12.0 or later" })
+    return yield* new CommandError({ message: "--execution-key needs a node with Shoal 0.12.0 or later" })
   }
   yield* Inspect.report(flags, json, describeList(all, limit, Inspect.style(yield* Session)))
 })

@@ -16,7 +16,12 @@ const selection = {
 const list = Command.make("list", {
   name,
   workflow: text({ flag: "workflow", metavar: "NAME", description: "Filter by workflow" }),
-  key: text({ flag: "key", metavar: "KEY", description: "Find by idempotency key, or by a plain instance's ID" }),
+  // Every client command has `--key`, for the cluster's key.
+  executionKey: text({
+    flag: "execution-key",
+    metavar: "KEY",
+    description: "Find by idempotency key, or by a plain instance's ID"
+  }),
   state: texts({
     flag: "state",
     metavar: "STATE",
@@ -26,7 +31,10 @@ const list = Command.make("list", {
   ...client
 }, (flags) => runClient(flags, load, (_) => _.list(flags))).pipe(
   Command.withDescription("List executions by function and store, unfinished ones first"),
-  Command.withExamples([{ command: "shoal workflows list shop --state failed" }, { command: "shoal workflows list --key order-1042" }])
+  Command.withExamples([
+    { command: "shoal workflows list shop --state failed" },
+    { command: "shoal workflows list --execution-key order-1042" }
+  ])
 )
 
 const show = Command.make("show", selection, (flags) => runClient(flags, load, (_) => _.show(flags))).pipe(

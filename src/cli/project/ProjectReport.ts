@@ -40,7 +40,9 @@ export const totals = (all: Changes): string =>
 
 /** The state of a project's current revision. */
 const currentStateOf = ({ differing }: ProjectSchemas.Listed): Table.Cell =>
-  differing === undefined ? "live" : { text: `live, except ${pluralize(differing.length, "function")}`, color: "yellow" }
+  differing === undefined
+    ? "live"
+    : { text: `live, except ${pluralize(differing.length, "function")}`, color: "yellow" }
 
 const stateOf = (listed: ProjectSchemas.Listed): Table.Cell => {
   const { state = "complete" } = listed.revisions.at(-1) ?? {}

@@ -67,11 +67,14 @@ const listRevisions = (record: ProjectRecord.ProjectRecord): Pick<ProjectSchemas
 
 /** A history that has yet to reach this node must not hide the other projects. */
 const findDiffering = (record: ProjectRecord.ProjectRecord, live: ProjectDrift.Live) =>
-  Effect.catch(ProjectDrift.find(record, live), ({ detail }) =>
-    Effect.logDebug("cannot compare a project with its revision").pipe(
-      Effect.annotateLogs({ project: ProjectNames.keyOf(record.owner), cause: detail }),
-      Effect.as([])
-    ))
+  Effect.catch(
+    ProjectDrift.find(record, live),
+    ({ detail }) =>
+      Effect.logDebug("cannot compare a project with its revision").pipe(
+        Effect.annotateLogs({ project: ProjectNames.keyOf(record.owner), cause: detail }),
+        Effect.as([])
+      )
+  )
 
 /** Describes the wanted projects and previews, including the removed projects that have a history. */
 const describeAll = Effect.fnUntraced(function*(isWanted: (owner: ProjectNames.Owner) => boolean) {
@@ -106,7 +109,10 @@ const describeAll = Effect.fnUntraced(function*(isWanted: (owner: ProjectNames.O
 })
 
 export const list = ({ grant }: RouteRequest<"projects.list">) =>
-  Effect.map(describeAll((owner) => Grant.coversProject(grant, owner)), (all) => all.flatMap(({ isRemoved, listed }) => isRemoved ? [] : [listed]))
+  Effect.map(
+    describeAll((owner) => Grant.coversProject(grant, owner)),
+    (all) => all.flatMap(({ isRemoved, listed }) => isRemoved ? [] : [listed])
+  )
 
 export const show = Effect.fnUntraced(function*(request: RouteRequest<"projects.show">) {
   const { name } = yield* authorize(request, {})

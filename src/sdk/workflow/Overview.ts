@@ -59,7 +59,11 @@ const recordsCursor = "records/"
 const compare = (a: Group, b: Group): number =>
   states.indexOf(a.state) - states.indexOf(b.state) || Number(a.workflow > b.workflow) - Number(a.workflow < b.workflow)
 
-const toListed = ({ id, workflow }: Execution.Address, state: Execution.State, { api, ...summary }: Summary): Listed => ({
+const toListed = (
+  { id, workflow }: Execution.Address,
+  state: Execution.State,
+  { api, ...summary }: Summary
+): Listed => ({
   workflow,
   id,
   state,

@@ -15,7 +15,9 @@ const posted: Array<string> = []
 const node = answering(({ method, url }) => {
   if (method === "POST") posted.push(url)
   if (url.startsWith("/system/executions?")) return { body: [{ ...execution, ...times }] }
-  return url.startsWith("/system/executions/abc") ? { body: { ...execution, ...times } } : { status: 404, body: missing }
+  return url.startsWith("/system/executions/abc")
+    ? { body: { ...execution, ...times } }
+    : { status: 404, body: missing }
 })
 
 it.live("cancels by ID on an old node, and never mistakes its only execution for a key's", () => {
@@ -24,10 +26,10 @@ it.live("cancels by ID on an old node, and never mistakes its only execution for
   const list = { ...flags, name: undefined, state: [], limit: undefined }
   return Effect.gen(function*() {
     expect((yield* Effect.flip(Workflows.cancel({ ...flags, id: "order-1" }))).message).toContain("ID or key")
-    expect((yield* Effect.flip(Workflows.list({ ...list, key: "order-1" }))).message).toContain("0.12.0")
+    expect((yield* Effect.flip(Workflows.list({ ...list, executionKey: "order-1" }))).message).toContain("0.12.0")
     expect(posted).toEqual([])
 
-    yield* Workflows.list({ ...list, key: undefined })
+    yield* Workflows.list({ ...list, executionKey: undefined })
     expect(printed.stdout).toMatch(/^abc +- +shop/m)
     yield* Workflows.cancel({ ...flags, id: "abc" })
     expect(posted).toEqual(["/system/executions/abc/cancel?function=shop&workflow=Order"])

@@ -39,7 +39,11 @@ const cases: ReadonlyArray<readonly [string, (world: World) => ReadonlyArray<{ s
   ["a rollback of one function", ({ ask }) => [ask("b", "POST", "/system/functions/pay/rollback", {})], ["pay"]],
   ["an update", (world) => [update(world)], ["pay"]],
   ["a variable of `shoal env`", (world) => [world.setEnv("pay", { KEY: "1" })], []],
-  ["a variable that is unset again", ({ setEnv }) => [setEnv("pay", { KEY: "1" }), setEnv("pay", { KEY: undefined })], []],
+  [
+    "a variable that is unset again",
+    ({ setEnv }) => [setEnv("pay", { KEY: "1" }), setEnv("pay", { KEY: undefined })],
+    []
+  ],
   ["a variable and an update", (world) => [world.setEnv("pay", { KEY: "1" }), update(world)], ["pay"]],
   ["a domain that was added by hand", (world) => [addDomain(world, "pay.test")], []],
   ["the removal of a declared domain", (world) => [removeDomain(world)], ["cart"]],

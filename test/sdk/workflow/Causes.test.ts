@@ -46,7 +46,7 @@ describe.runIf(isSupported)("an Effect workflow", () => {
     expect(await trace(world, "Fragile")).toMatchObject({ state: "suspended", error, logs: logged(text) })
 
     isFixed = true
-    await play(world, Effect.flatMap(Fragile.executionId({ id: "a" }), Fragile.resume), 2000)
+    await play(world, Effect.flatMap(Fragile.executionId({ id: "a" }), (id) => Fragile.resume(id)), 2000)
     expect(await trace(world, "Fragile")).toEqual({ state: "waiting", steps: [] })
   })
 
@@ -103,7 +103,8 @@ describe("a plain workflow", () => {
   }
 
   it("names the call in which its body has failed", async () => {
-    const body: PlainWorld.Body = (step) => step.sleep("wait", "1 day").then(() => Promise.reject(new Error("no stock")))
+    const body: PlainWorld.Body = (step) =>
+      step.sleep("wait", "1 day").then(() => Promise.reject(new Error("no stock")))
     expect(await run(body)).toEqual({ state: "failed", error: "defect: Error", logs: logged("no stock"), steps: [] })
   })
 
@@ -126,7 +127,7 @@ describe("a plain workflow", () => {
     })
     expect(traced).toMatchObject({
       error: "defect: RollbackError",
-      logs: logged(`RollbackError: cannot roll back charge after "no stock": no refund`)
+      logs: logged(`cannot roll back charge after "no stock": no refund`)
     })
   })
 

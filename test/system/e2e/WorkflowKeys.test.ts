@@ -68,7 +68,7 @@ it("lists the executions with a key, across functions and APIs", async () => {
   expect(await workflowsOf("key=order-1&function=billing&state=failed")).toEqual(["Bill order-1"])
   expect(await workflowsOf("key=order")).toEqual([])
 
-  const table = await site.run("workflows", "list", "--key=order-2")
+  const table = await site.run("workflows", "list", "--execution-key=order-2")
   expect(table.split("\n").slice(1)).toEqual([expect.stringMatching(`^${ids.get("order-2")} +order-2 +orders +Order `)])
   expect(await site.run("workflows", "list")).toContain("../a b?\uFFFD[2J")
 })

@@ -36,9 +36,9 @@ import * as NodeCheck from "./NodeCheck.ts"
 import { Quarantine } from "./Quarantine.ts"
 import { Spares } from "./Spares.ts"
 import {
-  explainFailure,
   closedError,
   describeStarvation,
+  explainFailure,
   isReason,
   sandboxFailure,
   startError

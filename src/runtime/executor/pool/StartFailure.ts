@@ -65,7 +65,11 @@ const hidePaths = (message: string, { bundlePath, name }: Executor.StartSpec): s
 }
 
 /** Rewrites a handler's failure for its author, who knows neither the bundle's digest nor the node's directories. */
-export const explainFailure = async (clock: Clock.Clock, error: unknown, spec: Executor.StartSpec): Promise<unknown> => {
+export const explainFailure = async (
+  clock: Clock.Clock,
+  error: unknown,
+  spec: Executor.StartSpec
+): Promise<unknown> => {
   if (!Executor.isStartError(error) || error.reason !== "import-failed") return error
   return startError(error.reason, hidePaths(await locateSyntaxError(clock, error.message, spec), spec), error.exitCode)
 }
