@@ -54,13 +54,16 @@ beforeAll(async () => {
   })
   Fs.symlinkSync(Path.join(root, "node_modules"), Path.join(folder, "node_modules"))
   await site.run("deploy", folder)
+})
+afterAll(() => site?.cluster.stop())
 
+it("lists each execution's key", async () => {
   await Promise.all(["order-1", "order-2", odd].map(async (key) => ids.set(key, await post("orders", key))))
   await post("billing", "order-1")
   await expect.poll(async () => (await list("")).map(({ state }) => state))
     .toEqual(["waiting", "failed", "suspended", "suspended", "suspended"])
+  expect(await site.run("workflows", "list")).toContain("../a b?\uFFFD[2J")
 })
-afterAll(() => site?.cluster.stop())
 
 it("lists the executions with a key, across functions and APIs", async () => {
   const workflowsOf = async (query: string) => (await list(query)).map(({ key, workflow }) => `${workflow} ${key}`)
@@ -70,7 +73,6 @@ it("lists the executions with a key, across functions and APIs", async () => {
 
   const table = await site.run("workflows", "list", "--execution-key=order-2")
   expect(table.split("\n").slice(1)).toEqual([expect.stringMatching(`^${ids.get("order-2")} +order-2 +orders +Order `)])
-  expect(await site.run("workflows", "list")).toContain("../a b?\uFFFD[2J")
 })
 
 it("hides another function's executions from a limited token", async () => {
