@@ -379,13 +379,16 @@ const job = { id: Schema.String }
 
 /** Endpoints for background jobs. Jobs are created with `POST /async-function/NAME`. */
 export class JobsGroup extends HttpApiGroup.make("jobs").add(
-  HttpApiEndpoint.get("queues", "/system/queues", { success: Schema.Array(JobSchemas.Queue), error })
-    .annotateMerge(summary("Count each function's jobs by state", { access: ["read", "inHandler"] })),
+  HttpApiEndpoint.get("queues", "/system/queues", {
+    query: JobSchemas.queueFilter,
+    success: Schema.Array(JobSchemas.Queue),
+    error
+  }).annotateMerge(summary("Count each function's jobs by state", { access: ["read", "inHandler"] })),
   HttpApiEndpoint.get("list", "/system/jobs", {
-    query: { ...query, ...JobSchemas.filter },
+    query: { ...query, ...ProjectFilter.parameters, ...JobSchemas.filter },
     success: paged(JobSchemas.Job),
     error
-  }).annotateMerge(summary("List jobs, newest first", { access: ["read", "functionInQuery"] })),
+  }).annotateMerge(summary("List jobs, newest first", { access: ["read", "functionOrProjectInQuery"] })),
   HttpApiEndpoint.get("get", "/system/jobs/:id", { params: job, success: JobSchemas.Detail, error })
     .annotateMerge(summary("Get a job and its request", { access: ["deploy", "inHandler"] })),
   HttpApiEndpoint.post("retry", "/system/jobs/:id/retry", { params: job, success: JobSchemas.Job, error })

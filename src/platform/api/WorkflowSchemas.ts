@@ -17,6 +17,9 @@ export type Count = typeof Count.Type
 
 export const Execution = Schema.Struct({
   id: Schema.String,
+  /** An Effect workflow's idempotency key, or a plain instance's ID. It is cut to 200 bytes, and its control characters
+   * are replaced. Null if it was not recorded, as by 0.11.0. */
+  key: Schema.NullOr(Schema.String),
   function: Schema.String,
   workflow: Schema.String,
   state: State,
@@ -42,7 +45,7 @@ export const Step = Schema.Struct({
   until: Schema.NullOr(Schema.String),
   /** The name of its error. Its logs have the rest. */
   error: Schema.NullOr(Schema.String),
-  /** The call that has its logs. */
+  /** The call that has its logs. For a child that has failed, the call that has logged that error. */
   callId: Schema.NullOr(Schema.String)
 })
 export type Step = typeof Step.Type
@@ -58,7 +61,7 @@ export const Detail = Schema.Struct({
   isInterrupted: Schema.Boolean,
   /** The name of the error that it failed or was suspended with. */
   error: Schema.NullOr(Schema.String),
-  /** The call that is running it, or that last failed to. */
+  /** The call that is running it, or whose logs have its `error` or its `problem`. */
   callId: Schema.NullOr(Schema.String),
   parents: Schema.Array(Schema.Struct({ workflow: Schema.String, id: Schema.String }))
 })

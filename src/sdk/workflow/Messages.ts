@@ -14,8 +14,8 @@ const isOutcome = (value: unknown): boolean => {
 }
 
 const checks: Readonly<Record<Event["_tag"], (fields: Fields) => boolean>> = {
-  Start: ({ payload }) => isText(payload),
-  Signal: ({ name, outcome }) => isText(name) && isOutcome(outcome),
+  Start: ({ key = "", payload }) => isText(payload) && isText(key),
+  Signal: ({ failedIn = "", name, outcome }) => isText(name) && isOutcome(outcome) && isText(failedIn),
   Interrupt: ({ incarnation, mode }) => isText(incarnation) && (mode === "safe" || mode === "unsafe"),
   Retry: ({ incarnation, runs }) => isText(incarnation) && Number.isInteger(runs),
   Adopt: ({ fence, until }) => isText(fence) && Number.isFinite(until),
