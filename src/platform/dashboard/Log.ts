@@ -25,6 +25,8 @@ interface Stream {
   readonly control: AbortController
   /** Undefined until the node has responded. */
   lines: ReadonlyArray<Line> | undefined
+  /** The number of lines received, which identifies each of them. */
+  count: number
   problem: string | undefined
 }
 
@@ -35,6 +37,7 @@ const read = async (own: Stream): Promise<void> => {
   const query = { ...own.query, follow: true, tail: maxLines }
   const response = await Client.open("GET /system/logs", { query }, own.control.signal)
   own.lines = []
+  own.count = 0
   own.problem = undefined
   changed()
 
@@ -43,7 +46,9 @@ const read = async (own: Stream): Promise<void> => {
     const text = rest + chunk
     const end = text.lastIndexOf("\n") + 1
     rest = text.slice(end)
-    own.lines = [...own.lines, ...Client.parseLog(text.slice(0, end))].slice(-maxLines)
+    const more = Client.parseLog(text.slice(0, end))
+    own.lines = [...own.lines, ...more].slice(-maxLines)
+    own.count += more.length
     changed()
   }
 }
@@ -71,7 +76,7 @@ const open = (query: Query): Stream => {
   if (stream?.key === key) return stream
 
   stop()
-  stream = { key, query, control: new AbortController(), lines: undefined, problem: undefined }
+  stream = { key, query, control: new AbortController(), lines: undefined, count: 0, problem: undefined }
   void follow(stream)
   document.addEventListener("visibilitychange", stop, { signal: stream.control.signal })
   return stream
@@ -109,10 +114,10 @@ const describe = (line: Line): string => {
   return Text.sanitize(line.text + fields.join(""))
 }
 
-const renderLine = (line: Line, query: Query): Element =>
+const renderLine = (line: Line, key: number, query: Query): Element =>
   h(
     "li",
-    { class: line.event === "line" ? line.level : "note" },
+    { key, class: line.event === "line" ? line.level : "note" },
     h("time", { dateTime: line.at, title: `${line.at} on ${line.node}` }, Text.moment(Date.parse(line.at), Date.now())),
     line.event === "line" && query.function === undefined && line.function !== null && h("b", {}, `${line.function} `),
     describe(line),
@@ -120,12 +125,11 @@ const renderLine = (line: Line, query: Query): Element =>
       h("a", { href: addressOf(line.function ?? undefined, line.callId), title: line.callId }, "call")
   )
 
-const renderLines = ({ lines, query }: Stream): Child => {
+const renderLines = ({ count, lines, query }: Stream): Child => {
   if (lines === undefined) return remark("Loading …")
   if (lines.length > 0) {
-    // The list is drawn from the bottom, so that it follows new lines until the user scrolls.
-    const items = lines.toReversed().map((line) => renderLine(line, query))
-    return h("ol", { tabIndex: 0, role: "log", "aria-label": "Log" }, ...items)
+    const items = lines.map((line, at) => renderLine(line, count - lines.length + at, query))
+    return h("div", { tabIndex: 0, role: "log", "aria-label": "Log" }, h("ol", {}, ...items))
   }
   if (query.call !== undefined) return remark("No line matches. The call logged nothing, or its lines have expired.")
   return remark(query.search === undefined ? "No logs yet. New lines will appear here." : "No line has that text.")
