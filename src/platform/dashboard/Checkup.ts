@@ -3,6 +3,7 @@ import type * as Schemas from "../api/Schemas.ts"
 import * as Client from "./Client.ts"
 import type { Cluster } from "./Cluster.ts"
 import { type Child, type Element, h, remark, withCode } from "./Dom.ts"
+import * as Functions from "./Functions.ts"
 import * as Panel from "./Panel.ts"
 import * as Resource from "./Resource.ts"
 import type * as Text from "./Text.ts"
@@ -12,8 +13,10 @@ const worst = ["kv", "sql", "disk", "volumes", "replication", "members", "memory
 
 const rankOf = ({ check }: Schemas.Finding): number => worst.includes(check) ? worst.indexOf(check) : worst.length
 
-/** Its probes take seconds, so it is polled less often. */
-export const read = ({ revision }: Cluster): Text.Checkup => {
+/** Its probes take seconds, so it is polled less often, unless the page would contradict itself. */
+export const read = (cluster: Cluster): Text.Checkup => {
+  const [failing = 0] = Resource.track(() => Functions.read(cluster)?.value?.totals.failing)
+  const revision = `${cluster.revision} ${failing > 0}`
   const options = { intervalMs: 10_000, timeoutMs: 60_000, revision }
   const { error, isLate, isReplaced, value } = Resource.read("GET /system/doctor", {}, options)
   if (Client.isOutOfScope(error)) return "forbidden"
