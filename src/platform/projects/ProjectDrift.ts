@@ -10,6 +10,7 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Description from "./Description.ts"
 import * as KeptVariables from "./KeptVariables.ts"
 import * as ProjectHistory from "./ProjectHistory.ts"
+import * as ProjectPages from "./ProjectPages.ts"
 import * as ProjectRecord from "./ProjectRecord.ts"
 
 type Record = ProjectRecord.ProjectRecord
@@ -22,14 +23,14 @@ export interface Live {
 }
 
 /** Whether a rollback would leave a live version in place. It keeps the later changes of `shoal env`. */
-const isKept = Effect.fnUntraced(function*(record: Record, live: Manifest.Manifest, entry: Description.Entry) {
-  const found = Option.getOrUndefined(yield* (yield* Catalog).describe(live.name))
-  const recorded = entry.manifest ?? (found && CatalogState.manifestOf(found, entry.version))
-  if (recorded?.bundle !== live.bundle) return false
+const isKept = Effect.fnUntraced(
+  function*(record: Record, live: Manifest.Manifest, recorded: Manifest.Manifest | undefined) {
+    if (recorded?.bundle !== live.bundle) return false
 
-  const restored = yield* KeptVariables.carry(recorded, { known: record.changedEnv ?? [], live })
-  return restored.version === live.version
-})
+    const restored = yield* KeptVariables.carry(recorded, { known: record.changedEnv ?? [], live })
+    return restored.version === live.version
+  }
+)
 
 /** Returns their names in order. Fails if this node has yet to receive a part of the history. */
 export const find = Effect.fnUntraced(function*(record: Record, { domains, members }: Live) {
@@ -37,13 +38,23 @@ export const find = Effect.fnUntraced(function*(record: Record, { domains, membe
   if (record.head === undefined) return []
 
   const interrupted = yield* ProjectHistory.logTo(record, ProjectRecord.current(record))
-  const revision = Description.undo(yield* ProjectHistory.head(record), interrupted)
+  const outline = Description.undo(Description.empty, yield* ProjectPages.readOutline(record, record.head))
+  const revision = Description.undo(outline, interrupted)
+  const whole = yield* Effect.cached(ProjectHistory.head(record))
+  // The history is the slower source, and is needed only once the function has dropped that version.
+  const findVersion = Effect.fnUntraced(function*(name: string, { manifest, version }: Description.Entry) {
+    const found = Option.getOrUndefined(yield* (yield* Catalog).describe(name))
+    return manifest ?? (found && CatalogState.manifestOf(found, version)) ??
+      (yield* whole).functions.get(name)?.manifest
+  })
+
   const names = new Set<string>(members.map(({ name }) => name))
   const differing = new Set([...revision.functions.keys()].filter((name) => !names.has(name)))
   for (const live of members) {
     const entry = revision.functions.get(live.name)
     if (entry?.version === live.version) continue
-    if (entry === undefined || !(yield* isKept(record, live, entry))) differing.add(live.name)
+    const recorded = entry && (yield* findVersion(live.name, entry))
+    if (!(yield* isKept(record, live, recorded))) differing.add(live.name)
   }
 
   // Any other domain was added by hand, and stays with its function.

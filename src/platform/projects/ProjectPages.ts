@@ -9,7 +9,7 @@ import * as Sha256 from "../../os/Sha256.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { Catalog } from "../catalog/Catalog.ts"
 import * as Kind from "../catalog/Kind.ts"
-import { hasHistory, type Page, pageKind, type ProjectRecord, stored, type Undo } from "./ProjectRecord.ts"
+import { hasHistory, outlineKind, type Page, pageKind, type ProjectRecord, stored, type Undo } from "./ProjectRecord.ts"
 
 type Log = ReadonlyArray<Undo>
 
@@ -40,13 +40,30 @@ export const usedBy = ({ head = [], revisions }: ProjectRecord): ReadonlyArray<n
   ...head
 ]
 
-export const read = Effect.fnUntraced(function*(record: ProjectRecord, ids: ReadonlyArray<number>) {
+const readAs = Effect.fnUntraced(function*<Value>(
+  kind: Kind.Kind<Value>,
+  record: ProjectRecord,
+  ids: ReadonlyArray<number>
+) {
   const name = keyOf(record)
   const catalog = yield* Catalog
-  const pages = Option.all(yield* Effect.forEach(ids, (id) => catalog.value(pageKind, nameOf(name, id))))
-  if (Option.isSome(pages)) return pages.value.flatMap(({ entries }) => entries)
+  const pages = Option.all(yield* Effect.forEach(ids, (id) => catalog.value(kind, nameOf(name, id))))
+  if (Option.isSome(pages)) return pages.value
   return yield* AdminError.unavailable(`this node lacks part of the history of ${name}; try again`)
 })
+
+export const read = (record: ProjectRecord, ids: ReadonlyArray<number>) =>
+  Effect.map(readAs(pageKind, record, ids), (pages): Log => pages.flatMap(({ entries }) => entries))
+
+/** Like `read`, but faster, because each entry has only its version's ID, as if the version had been erased. */
+export const readOutline = (record: ProjectRecord, ids: ReadonlyArray<number>) =>
+  Effect.map(
+    readAs(outlineKind, record, ids),
+    (pages): Log =>
+      pages.flatMap(({ entries }) => entries).map(({ before, ...entry }) =>
+        typeof before === "string" ? { ...entry, before } : { ...entry, before: "erased", version: before.version }
+      )
+  )
 
 /** Returns the pages that a record uses, as they are stored. */
 export const readStored = Effect.fnUntraced(function*(record: ProjectRecord) {

@@ -89,6 +89,14 @@ describe("the functions that differ from a project's revision", () => {
     expect([listed(world).functions, listed(world).differing]).toEqual([["cart", "pay"], undefined])
   })
 
+  it("do not include one whose version has expired through changes of `shoal env`", () => {
+    const world = deployed()
+    const { version } = world.live("pay")
+    for (let turn = 0; turn < 40; turn++) world.setEnv("pay", { KEY: String(turn) })
+    expect(JSON.stringify(world.ask("b", "GET", "/system/functions/pay").body)).not.toContain(version)
+    expect([planned(world, 2), listed(world).differing]).toEqual([[], undefined])
+  })
+
   it("appear in the CLI's lists", () => {
     const world = deployed()
     expect(ProjectReport.history(listed(world), style)).not.toMatch(/except|rollback/)
