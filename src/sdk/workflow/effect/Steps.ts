@@ -138,14 +138,18 @@ export const runActivity = /* @__PURE__ */ Effect.fnUntraced(function*(
 })
 
 /** Runs an operation on the store and the queue. A limit is the caller's defect, and any other error stops the run. */
-const operate = (run: Run, operation: () => Promise<Done>): Effect.Effect<Done> =>
-  Effect.tryPromise({ try: () => run.journal.ledger.persist(operation), catch: (error) => error as Error }).pipe(
-    Effect.catch((error): Effect.Effect<Done> =>
-      error instanceof LimitError
-        ? Effect.as(Effect.logWarning("step failed", Cause.die(error)), { outcome: Outcomes.fromExit(Exit.die(error)) })
-        : Effect.succeed({ stop: error })
-    )
+const operate = /* @__PURE__ */ Effect.fnUntraced(function*(
+  run: Run,
+  operation: () => Promise<Done>
+): Effect.fn.Return<Done> {
+  const done = yield* Effect.promise(() =>
+    run.journal.ledger.persist(operation).catch((stop: Error): Done => ({ stop }))
   )
+  if (done === undefined || !("stop" in done) || !(done.stop instanceof LimitError)) return done
+
+  yield* Effect.logWarning("step failed", Cause.die(done.stop))
+  return { outcome: Outcomes.fromExit(Exit.die(done.stop)) }
+})
 
 const valueOf = <A>({ outcome = {} }: History.Entry): Effect.Effect<A> =>
   Effect.orDie(Effect.map(Outcomes.toExit(outcome), (value) => value as A))
