@@ -47,7 +47,7 @@ it("starts from a plain handler, and shows its steps", async () => {
   first = (await list())[0]?.id ?? ""
 
   expect(await site.run("workflows")).toMatch(/orders +Order +0 +0 +1 /)
-  expect(await site.run("workflows", "list", "orders")).toMatch(new RegExp(`${first} +orders +Order +waiting`))
+  expect(await site.run("workflows", "list", "orders")).toMatch(new RegExp(`${first} +a +orders +Order +waiting`))
   const shown = await site.run("workflows", "show", first)
   expect(shown).toMatch(/waits for .*Shipped/)
   expect(shown).toMatch(/activity +charge +1 /)
