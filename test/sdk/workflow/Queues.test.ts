@@ -78,7 +78,7 @@ describe("a queue", () => {
   it("otherwise keeps it as a dead job", async () => {
     await using world = await start((queue) => queue.send(1), fail)
     expect(world.seen).toHaveLength(4)
-    expect(world.jobs().at(-1)).toMatchObject({ state: "dead" })
+    expect(world.jobs().at(-1)).toMatchObject({ state: "dead", error: "Error: down" })
   })
 
   it("refuses dead-letter queues that form a circle", async () => {

@@ -308,8 +308,9 @@ describe("the dashboard", () => {
     }
     await page.press("Enter", 13)
     await page.shows("Versions")
-    await page.press("Tab", 9) // Restart
-    await page.press("Tab", 9)
+    for (let press = 0; press < 12 && !await page.run("document.activeElement.role === 'tab'"); press++) {
+      await page.press("Tab", 9)
+    }
     await page.press("ArrowRight", 39)
     await until(
       "the next tab is open",

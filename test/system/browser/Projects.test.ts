@@ -17,11 +17,11 @@ import { Activity, DurableClock, Workflow } from "effect/workflow"
 import { Functions, Job } from ${JSON.stringify(Path.join(root, "src/index.ts"))}
 const Id = Schema.Struct({ id: Schema.String })
 const Order = Workflow.make("Order", { payload: Id, idempotencyKey: ({ id }) => id })
-const step = (name, execute = Effect.void) => Activity.make({ name, execute })
+const step = (name, execute = Effect.void) => Activity.make({ name, execute, error: Schema.TaggedStruct("Lost", {}) })
 const order = Order.toLayer(Effect.fnUntraced(function*({ id }) {
   if (id === "short") return
-  yield* Effect.exit(step("${markup}", Effect.andThen(Effect.log("<b>logged</b>"), Effect.die(new RangeError()))))
-  for (let at = 2; at < 100; at++) yield* step("pack the parcel " + at)
+  yield* Effect.exit(step("${markup}", Effect.andThen(Effect.log("<b>logged</b>"), Effect.fail({ _tag: "Lost" }))))
+  for (let at = 2; at < 100; at++) yield* Effect.orDie(step("pack the parcel " + at))
   yield* DurableClock.sleep({ name: "delivery", duration: "7 days" })
 }))
 const place = Job.make("place", { payload: Id }).toLayer((payload) => Order.execute(payload, { discard: true }))
@@ -155,7 +155,7 @@ it("finds a function of another project, and says where a dropped file goes", as
   await page.shows("loner in no project")
   await Visit.drop(page, "extra.js", "export default () => new Response()")
   await page.shows(/extra is live\s+It belongs to no project/)
-  await page.click("Open it")
+  await page.click("Open it", `[href="#/apps/extra"]`)
   await page.shows(/extra[^]*Runtime\s+handler/)
   await page.run(`location.hash = "#/"`)
 })
@@ -200,7 +200,7 @@ it("shows an execution's 100 steps and their logs as text, and cancels it", asyn
   expect(await page.run(`document.querySelectorAll(".timeline > li").length`)).toBe(100)
   expect(await page.run("location.hash")).toMatch(/execution=\w+&function=flows/)
 
-  await page.shows(/<img src=x onerror=alert\(1\)>\s+activity, took [^]*defect: RangeError/)
+  await page.shows(/<img src=x onerror=alert\(1\)>\s+activity, took [^]*Lost/)
   expect(await page.run(`document.querySelectorAll(".timeline img").length`)).toBe(0)
   await inspect("timeline")
   await page.click("Logs", ".timeline a")

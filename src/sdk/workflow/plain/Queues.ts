@@ -83,15 +83,27 @@ export const makeProducer = (enqueue: Enqueue, target: string, { delaySeconds: u
   }
 }
 
-const refuse = (status: number, reason: string): Response =>
-  new Response(null, { status, headers: { [JobHeaders.failure]: JobHeaders.toReason(reason) } })
+interface Result {
+  /** The delay of a retry, or undefined if the handler has acknowledged the message. */
+  readonly delayMs: number | undefined
+  /** What the handler has thrown. See `JobHeaders.exception`. */
+  readonly exception?: string | undefined
+}
 
-/** Returns the delay of a retry, or undefined if the handler has acknowledged the message. */
+const refuse = (status: number, reason: string, exception?: string): Response =>
+  new Response(null, {
+    status,
+    headers: {
+      [JobHeaders.failure]: JobHeaders.toReason(reason),
+      ...exception && { [JobHeaders.exception]: exception }
+    }
+  })
+
 const deliver = async (
   { envelope, handle }: Delivery,
   attempts: number,
   usualSeconds: number
-): Promise<number | undefined> => {
+): Promise<Result> => {
   const { at, encoded, id, json, queue } = envelope
   // A message's own verdict wins over its batch's.
   const verdicts: Partial<Record<"batch" | "message", number | "ack">> = {}
@@ -101,6 +113,7 @@ const deliver = async (
   })
   const { ack: ackAll, retry: retryAll } = decide("batch")
   const body = encoded === undefined ? json : Values.decode(encoded)
+  let exception: string | undefined
   try {
     await handle({
       queue,
@@ -110,11 +123,12 @@ const deliver = async (
     })
   } catch (error) {
     console.error(`the consumer of ${queue} failed in attempt ${attempts}:`, error)
+    exception = JobHeaders.encodeException(error)
     retryAll()
   }
 
   const verdict = verdicts.message ?? verdicts.batch ?? "ack"
-  return verdict === "ack" ? undefined : verdict
+  return { delayMs: verdict === "ack" ? undefined : verdict, exception }
 }
 
 /** A message without attempts left goes to the dead-letter queue if this function consumes that. Otherwise, it becomes
@@ -127,12 +141,14 @@ export const consume = async (delivery: Delivery): Promise<Response> => {
   const { deadLetterQueue = "", retries = 3, retryDelaySeconds = 0 } = consumers[queue] ?? {}
   const attempts = envelope.attempts + attempt
   // A handler that timed out, or stopped its instance, may have used the last attempt.
-  const delayMs = attempts > retries + 1 ? 0 : await deliver(delivery, attempts, retryDelaySeconds)
+  const { delayMs, exception }: Result = attempts > retries + 1
+    ? { delayMs: 0 }
+    : await deliver(delivery, attempts, retryDelaySeconds)
   if (delayMs === undefined) return new Response(null, { status: 204 })
 
   if (attempts <= retries) await resend({ ...envelope, attempts }, delayMs)
   else if (Object.hasOwn(consumers, deadLetterQueue)) {
     await resend({ ...envelope, queue: deadLetterQueue, attempts: 0 }, 0)
-  } else return refuse(422, `a message of the queue ${queue} has failed ${retries + 1} times`)
+  } else return refuse(422, `a message of the queue ${queue} has failed ${retries + 1} times`, exception)
   return new Response(null, { status: 204 })
 }
