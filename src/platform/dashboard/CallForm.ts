@@ -159,7 +159,11 @@ const renderFields = (name: string, draft: Draft): ReadonlyArray<Element | false
     h(
       "div",
       { class: "request" },
-      h("select", { ...bind("method"), "aria-label": "Method" }, ...methods.map((value) => h("option", { value }, value))),
+      h(
+        "select",
+        { ...bind("method"), "aria-label": "Method" },
+        ...methods.map((value) => h("option", { value }, value))
+      ),
       h(
         "label",
         {},

@@ -20,7 +20,9 @@ export const read = (cluster: Cluster): Text.Checkup => {
   const options = { intervalMs: 10_000, timeoutMs: 60_000, revision }
   const { error, isLate, isReplaced, value } = Resource.read("GET /system/doctor", {}, options)
   if (Client.isOutOfScope(error)) return "forbidden"
-  if (error !== undefined) return [{ check: "doctor", isWell: false, text: error.message, remedy: "Run `shoal doctor`." }]
+  if (error !== undefined) {
+    return [{ check: "doctor", isWell: false, text: error.message, remedy: "Run `shoal doctor`." }]
+  }
   return value === undefined || isReplaced || isLate ? "pending" : value.findings
 }
 

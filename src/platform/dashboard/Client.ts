@@ -50,7 +50,11 @@ const toRequestError = async (response: Response): Promise<RequestError> => {
 }
 
 /** Returns a 2xx response without reading its body. Throws `RequestError` for any other. */
-export const open = async <R extends AdminRequest.Route>(route: R, input: AdminRequest.Input<R>, signal: AbortSignal): Promise<Response> => {
+export const open = async <R extends AdminRequest.Route>(
+  route: R,
+  input: AdminRequest.Input<R>,
+  signal: AbortSignal
+): Promise<Response> => {
   const { body = null, contentType, method, path } = AdminRequest.make(route, input)
   // The URL is relative, so that the dashboard also works behind a proxy that adds a path prefix.
   const response = await fetch(path.slice(1), {
@@ -72,7 +76,8 @@ export const open = async <R extends AdminRequest.Route>(route: R, input: AdminR
 
 export const fetchJson = async <R extends AdminRequest.Route>(
   route: R,
-  input: AdminRequest.Input<R>, signal: AbortSignal
+  input: AdminRequest.Input<R>,
+  signal: AbortSignal
 ): Promise<Endpoints.Result<R>> => await (await open<R>(route, input, signal)).json() as Endpoints.Result<R>
 
 /** Leaves the node enough time to start a function. */
@@ -89,7 +94,11 @@ export interface Page<R extends AdminRequest.Route> {
   readonly next: string | undefined
 }
 
-export const fetchPage = async <R extends AdminRequest.Route>(route: R, input: AdminRequest.Input<R>, signal: AbortSignal): Promise<Page<R>> => {
+export const fetchPage = async <R extends AdminRequest.Route>(
+  route: R,
+  input: AdminRequest.Input<R>,
+  signal: AbortSignal
+): Promise<Page<R>> => {
   const response = await open<R>(route, input, signal)
   const next = response.headers.get("x-shoal-next")
   return { items: await response.json(), next: next === null ? undefined : decodeURIComponent(next) }

@@ -14,5 +14,9 @@ export const read = (): Cluster | undefined => {
   const { value: status } = Resource.read("GET /system/status", {})
   const { value: members } = Resource.read("GET /system/members", {})
   if (status === undefined || members === undefined) return undefined
-  return { status, members, revision: members.map(({ id, startedAt, status }) => `${id} ${status} ${startedAt}`).join() }
+  return {
+    status,
+    members,
+    revision: members.map(({ id, startedAt, status }) => `${id} ${status} ${startedAt}`).join()
+  }
 }

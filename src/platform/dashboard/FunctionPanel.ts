@@ -49,7 +49,11 @@ const abort = (name: string, version: string): Action.Action => ({
 /** Renders a version's traffic status and available actions. */
 const renderStatus = ({ name, rollout, version: live }: Schemas.Listed, version: string): ReadonlyArray<Element> => {
   if (version === rollout?.version) {
-    return [h("em", {}, Text.share(rollout)), Action.button(promote(name, version)), Action.button(abort(name, version))]
+    return [
+      h("em", {}, Text.share(rollout)),
+      Action.button(promote(name, version)),
+      Action.button(abort(name, version))
+    ]
   }
   return [version === live ? h("em", {}, "live") : Action.button(rollBack(name, version))]
 }

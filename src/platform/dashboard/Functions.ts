@@ -122,16 +122,17 @@ const renderFunction = (one: Item, scope: Scope.Scope): Element => {
   )
 }
 
-const renderHeadings = (): Element => h(
-  "thead",
-  {},
+const renderHeadings = (): Element =>
   h(
-    "tr",
+    "thead",
     {},
-    h("th", { scope: "col" }, "Name"),
-    ...columns.map(({ heading, kind }) => h("th", { scope: "col", class: kind }, heading))
+    h(
+      "tr",
+      {},
+      h("th", { scope: "col" }, "Name"),
+      ...columns.map(({ heading, kind }) => h("th", { scope: "col", class: kind }, heading))
+    )
   )
-)
 
 const renderOrder = (): Element =>
   h("select", {

@@ -58,7 +58,10 @@ const renderKeys = (namespace: string): ReadonlyArray<Child> => {
   )
   // The open key may have been deleted, or have moved to another page.
   const linked = open === undefined || keys.some(({ key }) => key === open) ? [] : [row(open, "")]
-  return [table(["Key", "Expires"], [...linked, ...rows]) || remark("No keys to show."), cursorPager("keys", next ?? undefined)]
+  return [
+    table(["Key", "Expires"], [...linked, ...rows]) || remark("No keys to show."),
+    cursorPager("keys", next ?? undefined)
+  ]
 }
 
 export const view = (namespace: string): Child =>
@@ -68,7 +71,10 @@ export const view = (namespace: string): Child =>
       {},
       h("h2", {}, namespace),
       search("Key prefix", "prefix", "keys"),
-      link("All namespaces", Address.changing({ namespace: undefined, prefix: undefined, keys: undefined, key: undefined }))
+      link(
+        "All namespaces",
+        Address.changing({ namespace: undefined, prefix: undefined, keys: undefined, key: undefined })
+      )
     ),
     ...renderKeys(namespace)
   ])

@@ -63,7 +63,9 @@ export const view = ({ revision }: Cluster, scope: Scope): Child =>
     if (all.length === 0 && (status?.holders.length ?? 0) === 0) return []
 
     const filter = Address.get("namespace-name")?.trim().toLowerCase()
-    const own = all.filter(({ functions, name }) => functions.length === 0 ? scope.has(name) : functions.some(scope.has))
+    const own = all.filter(({ functions, name }) =>
+      functions.length === 0 ? scope.has(name) : functions.some(scope.has)
+    )
     const found = own.filter(({ name }) => name.toLowerCase().includes(filter ?? "")).sort((a, b) => b.bytes - a.bytes)
     return [
       h(

@@ -44,9 +44,7 @@ const renderDomain = (domain: string): Element => {
   // Without HTTPS, or with a limited token, domains are shown without their certificates.
   const [certificates] = Resource.track(() => Resource.read("GET /system/certificates", {}).value)
   const [host = ""] = domain.split("/")
-  const certificate = certificates?.find((each) =>
-    [host, host.replace(/^[^.]+/, "*")].includes(each.host)
-  )
+  const certificate = certificates?.find((each) => [host, host.replace(/^[^.]+/, "*")].includes(each.host))
   const expiresAt = certificate?.expiresAt ?? null
   const href = `${expiresAt === null ? "http" : "https"}://${domain}`
   const isWell = certificate?.error === null && ["valid", "pending"].includes(certificate.status)

@@ -82,7 +82,11 @@ const create = (fetch: Entry["load"], options: Options): Entry => {
 }
 
 /** `key` identifies what `fetch` returns. */
-export const poll = <A>(key: string, fetch: (signal: AbortSignal) => Promise<A>, options: Options = {}): Resource<A> => {
+export const poll = <A>(
+  key: string,
+  fetch: (signal: AbortSignal) => Promise<A>,
+  options: Options = {}
+): Resource<A> => {
   const entry = entries.get(key) ?? previous.get(key) ?? create(fetch, options)
   entries.set(key, entry)
   if (entry.options.revision !== options.revision) {

@@ -18,7 +18,8 @@ export interface Health {
 }
 
 /** Capitalizes the text, and ends it with a period. */
-export const sentence = (text: string): string => `${text.slice(0, 1).toUpperCase()}${text.slice(1).replace(/\.$/, "")}.`
+export const sentence = (text: string): string =>
+  `${text.slice(0, 1).toUpperCase()}${text.slice(1).replace(/\.$/, "")}.`
 
 /** Summarizes cluster health in one sentence. Only a checkup without failures counts as healthy. */
 export const health = (members: ReadonlyArray<Pick<Schemas.Member, "id" | "status">>, checkup: Checkup): Health => {
@@ -100,7 +101,8 @@ export const sanitize = (text: string): string =>
   text.replace(/\u001b\[[0-9;]*m/g, "").replace(/[\u0000-\u0008\u000b\u000c\u000e-\u001f\u007f-\u009f]/g, "?")
 
 /** Escapes control characters, so that different keys never look the same. */
-export const printable = (key: string): string => sanitize(/\p{Cc}/u.test(key) || key === "" ? JSON.stringify(key) : key)
+export const printable = (key: string): string =>
+  sanitize(/\p{Cc}/u.test(key) || key === "" ? JSON.stringify(key) : key)
 
 /** Formats a count as `950`, `12.3k` or `4.1M`. */
 export const amount = (value: number): string => {

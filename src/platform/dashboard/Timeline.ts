@@ -17,7 +17,8 @@ const colors: Partial<Record<WorkflowSchemas.State, string>> = { succeeded: "goo
 
 export const renderState = (name: WorkflowSchemas.State): Element => h("span", { class: colors[name] }, name)
 
-const renderLogs = (name: string, call: string | null): Child => call !== null && link("Logs", Log.addressOf(name, call))
+const renderLogs = (name: string, call: string | null): Child =>
+  call !== null && link("Logs", Log.addressOf(name, call))
 
 const describeTime = ({ at, kind, until }: WorkflowSchemas.Step): string => {
   if (until === null) return kind === "child" ? "started" : "received"
@@ -61,7 +62,10 @@ const cancel = (detail: Detail): Action.Action => ({
   subject: `execution ${detail.id}`,
   label: "Cancel execution",
   title: `Cancel ${nameOf(detail)}`,
-  question: () => ({ title: `Cancel ${nameOf(detail)}?`, lines: ["This runs its compensations, and ends it for good."] }),
+  question: () => ({
+    title: `Cancel ${nameOf(detail)}?`,
+    lines: ["This runs its compensations, and ends it for good."]
+  }),
   run: async () => {
     const { state } = await Client.send("POST /system/executions/:id/cancel", { ...inputOf(detail), payload: {} })
     return `${nameOf(detail)} ${isFinal(state) ? `has ended as ${state}` : "is being cancelled"}`
@@ -114,7 +118,10 @@ export const view = (id: string): Child =>
         {},
         h("h2", {}, detail === undefined ? "Execution" : nameOf(detail)),
         h("div", { class: "commands" }, ...detail === undefined ? [] : renderActions(detail)),
-        link("All executions", Address.changing({ execution: undefined, function: undefined, "execution-of": undefined }))
+        link(
+          "All executions",
+          Address.changing({ execution: undefined, function: undefined, "execution-of": undefined })
+        )
       ),
       ...detail === undefined ? [Panel.placeholder(resource)] : renderDetail(detail)
     ]

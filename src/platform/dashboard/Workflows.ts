@@ -47,7 +47,10 @@ const executionRow = (execution: WorkflowSchemas.Execution, scope: Scope) => {
   return [
     `${name} ${workflow} ${id}`,
     [
-      link(Text.printable(key ?? id), Address.changing({ ...scope.address, execution: id, function: name, "execution-of": workflow })),
+      link(
+        Text.printable(key ?? id),
+        Address.changing({ ...scope.address, execution: id, function: name, "execution-of": workflow })
+      ),
       Address.get("workflow-key") !== undefined && small(`${Text.sanitize(workflow)} in ${name}`),
       problem !== null && h("small", { class: "bad" }, Text.sanitize(problem))
     ],

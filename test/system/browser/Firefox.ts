@@ -92,7 +92,10 @@ export class Firefox extends Tab {
 
   type(text: string): Promise<unknown> {
     const actions = Array.from(text).flatMap((value) => [{ type: "keyDown", value }, { type: "keyUp", value }])
-    return this.#send("input.performActions", { context: this.#context, actions: [{ type: "key", id: "keys", actions }] })
+    return this.#send("input.performActions", {
+      context: this.#context,
+      actions: [{ type: "key", id: "keys", actions }]
+    })
   }
 
   async press(key: string): Promise<void> {

@@ -60,7 +60,9 @@ export const start = async () => {
       "/system/kv/namespaces": { namespaces: [] }
     }
     if (path === "/ui") return { type: "text/html", status: 200, body: await DashboardBuild.current(page) }
-    if (path !== "/system/release") return { type: "application/json", status: 200, body: JSON.stringify(values[path] ?? []) }
+    if (path !== "/system/release") {
+      return { type: "application/json", status: 200, body: JSON.stringify(values[path] ?? []) }
+    }
     const reply = await Effect.runPromise(release(request, body))
     return { type: "application/json", status: reply.status, body: reply.body as Uint8Array }
   }
