@@ -13,7 +13,7 @@ expectTypeOf(() => {
   const [params, payload] = [{ name: "shop" }, { version: "abc123" }]
   const route = "POST /system/functions/:name/rollback"
   void AdminClient.send(server, route, { params, payload })
-  void Dashboard.fetchJson(route, { params, payload })
+  void Dashboard.send(route, { params, payload })
 
   // @ts-expect-error: unknown path
   void AdminClient.send(server, "GET /system/member", {})
@@ -37,13 +37,13 @@ expectTypeOf(() => {
   void AdminRequest.make("PUT /system/files/:digest", { params: { digest: "a" }, payload: "text" })
 
   // @ts-expect-error: unknown path
-  void Dashboard.open("GET /system/log", {})
+  void Dashboard.send("GET /system/log", {})
   // @ts-expect-error: wrong path parameter
-  void Dashboard.fetchJson(route, { params: { id: "shop" }, payload })
+  void Dashboard.send(route, { params: { id: "shop" }, payload })
   // @ts-expect-error: unknown action
-  void Dashboard.fetchJson("POST /system/release", { payload: { action: "undo" } })
+  void Dashboard.send("POST /system/release", { payload: { action: "undo" } })
   // @ts-expect-error: unknown response field
-  void Dashboard.fetchJson("GET /system/status", {}).then(({ value }) => value.master)
+  void Dashboard.send("GET /system/status", {}).then((status) => status.master)
 }).toBeFunction()
 
 expectTypeOf(() => {

@@ -101,7 +101,8 @@ export const fetchPage = async <R extends AdminRequest.Route>(
 ): Promise<Page<R>> => {
   const response = await open<R>(route, input, signal)
   const next = response.headers.get("x-shoal-next")
-  return { items: await response.json(), next: next === null ? undefined : decodeURIComponent(next) }
+  const items = await response.json() as Endpoints.Result<R>
+  return { items, next: next === null ? undefined : decodeURIComponent(next) }
 }
 
 export type LogLine = Endpoints.Line<"GET /system/logs">

@@ -36,7 +36,8 @@ const welcome = (["master", "replica", "replica", "worker", "worker", "worker", 
 
 /** Returns the view that replaces the lists, if the address names one. */
 const renderDetail = (): Child => {
-  const [execution, namespace] = [Address.get("execution"), Address.get("namespace")]
+  const execution = Address.get("execution")
+  const namespace = Address.get("namespace")
   if (Address.path() === "/logs") return Log.page()
   if (execution !== undefined) return Timeline.view(execution)
   if (namespace !== undefined) return Keys.view(namespace)

@@ -200,7 +200,8 @@ const renderMissing = (name: string): Child => {
 
 export const view = (cluster: Cluster): Child =>
   Panel.view({ label: "Functions", class: "functions" }, () => {
-    const [scope, ranking] = [Scope.read(cluster), read(cluster)]
+    const scope = Scope.read(cluster)
+    const ranking = read(cluster)
     if (scope === undefined || ranking === undefined) return []
 
     const { functions: count } = cluster.status
