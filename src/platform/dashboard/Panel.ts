@@ -27,12 +27,13 @@ interface Options {
   readonly key?: string
 }
 
-/** A panel without content is hidden, unless its data could not be loaded. */
+/** A panel without content is hidden, unless its data has never loaded. */
 export const view = ({ key, label, ...rest }: Options, render: () => ReadonlyArray<Child>): Child => {
   const [children, resources] = Resource.track(render)
   const lag = describeLag(resources)
   const isEmpty = !children.some(Boolean)
-  return (!isEmpty || lag !== undefined) && h(
+  const isUnknown = resources.some((each) => each.value === undefined && isFault(each))
+  return (!isEmpty || isUnknown) && h(
     "section",
     {
       class: lag === undefined ? rest.class : `${rest.class} outdated`,
