@@ -51,11 +51,13 @@ export const describe = (merged: ReadonlyArray<Cause> | undefined, kind: Kind): 
 }
 
 const cut = (text: string, length: number): string =>
-  (text.length > length ? `${text.slice(0, length)}...` : text).toWellFormed().replace(/\p{Cc}/gu, " ")
+  (text.length > length ? `${text.slice(0, length).replace(/\p{Cs}$/u, "")}...` : text).toWellFormed()
+    .replace(/[\p{Cc}\p{Bidi_Control}]/gu, " ")
 
 /** Reduces a masked error to its first line, without the credentials and queries of any URLs. */
 export const summarizeError = (text: string): string => {
-  const [line = ""] = text.trimStart().split("\n", 1)
+  // A message may begin with a line break, unlike a stack frame.
+  const [line = ""] = text.trimStart().replace(/^(\w+:)[ \t]*\n\s*(?!\s|at )/, "$1 ").split("\n", 1)
   return cut(line.replace(/:\/\/\S+/g, (url) => url.replace(/^:\/\/.*@/, "://").replace(/\?.*/, "")), 160)
 }
 

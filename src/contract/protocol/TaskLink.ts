@@ -9,6 +9,8 @@ export interface Invocation {
   readonly timeoutMs?: number | undefined
   /** The prefix of the task's log lines. Without a label, the output is not logged. */
   readonly label?: string | undefined
+  /** The job that the task's log lines belong to. */
+  readonly callId?: string | undefined
   /** Names the task's standard input, so that a client can write to it. Without it, the input is empty. */
   readonly input?: string | undefined
   /** Whether the command opens a terminal. Its input may then contain `resize` messages. */

@@ -4,6 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Option from "effect/Option"
 import * as Schema from "effect/Schema"
 import * as Grant from "../../contract/protocol/Grant.ts"
+import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
 import * as AdminError from "../api/AdminError.ts"
 import { badRequest } from "../api/AdminError.ts"
 import * as AdminResponse from "../api/AdminResponse.ts"
@@ -61,15 +62,25 @@ const parseFilter = Effect.fnUntraced(function*({ query }: RouteRequest<"jobs.li
   } satisfies Job.Filter
 })
 
-/** Names the functions of the request's project that its token covers. As for schedules, `function` takes precedence. */
-const selectProject = Effect.fnUntraced(function*(functions: Functions, { grant, query }: RouteRequest<"jobs.list">) {
-  if (query.get("project") === null || query.get("function") !== null) return undefined
+/** Names the queues of the request's project that its token covers. As for schedules, `function` takes precedence. */
+const selectQueues = Effect.fnUntraced(
+  function*(store: Store, functions: Functions, { grant, query }: RouteRequest<"jobs.list">) {
+    const isWhole = query.get("project") === null && grant?.functions === undefined
+    if (isWhole || query.get("function") !== null) return undefined
 
-  return (yield* functions.list)
-    .filter((record) => ProjectFilter.matches(query, CatalogState.liveOf(record)?.options?.project))
-    .map(({ name }): string => name)
-    .filter((name) => Grant.covers(grant, "functions", name))
-})
+    const records = yield* functions.list
+    const owners = new Map<string, ProjectNames.Owner | undefined>(
+      records.map((record) => [record.name, CatalogState.liveOf(record)?.options?.project])
+    )
+    // A removed function's jobs belong to no project, unless its name is that of a preview which still exists.
+    const ownerOf = (name: string): ProjectNames.Owner | undefined => {
+      const named = ProjectNames.previewOf(name)
+      return owners.get(name) ?? (named && owners.values().find((owner) => ProjectNames.isSame(owner, named)))
+    }
+    return [...new Set((yield* store.counts("cluster")).map(({ queue }) => queue))]
+      .filter((name) => ProjectFilter.matches(query, ownerOf(name)) && Grant.covers(grant, "functions", name))
+  }
+)
 
 const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "cancel", request: JobRequest) {
   const found = yield* find(store, request)
@@ -104,7 +115,7 @@ export const make = (store: Store, functions: Functions): Handlers => ({
   }),
   "jobs.list": Effect.fnUntraced(function*(request) {
     const filter = yield* parseFilter(request)
-    const queues = yield* selectProject(functions, request)
+    const queues = yield* selectQueues(store, functions, request)
     const found = yield* store.list({ ...filter, queues })
 
     // The cursor must also pass the jobs that a node of 0.11.0 should not have sent, so a page can be short.

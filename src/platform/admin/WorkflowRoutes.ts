@@ -24,6 +24,10 @@ type OneRequest = RouteRequest<"workflows.get">
 const iso = (ms: number): string => DateTime.formatIso(DateTime.makeUnsafe(ms))
 const isoOrNull = (ms: number | undefined): string | null => ms === undefined ? null : iso(ms)
 
+/** A run whose instance stops records no problem. One such run is no news, because any crash causes it. */
+const problemOf = ({ attempts, problem, state }: Overview.Listed): string | null =>
+  problem ?? (state === "running" && attempts > 2 ? "its instance keeps stopping during a run" : null)
+
 const toExecution = (name: string, listed: Overview.Listed): WorkflowSchemas.Execution => ({
   id: listed.id,
   key: listed.key ?? null,
@@ -34,7 +38,8 @@ const toExecution = (name: string, listed: Overview.Listed): WorkflowSchemas.Exe
   since: iso(listed.since),
   wakeAt: isoOrNull(listed.wakeAt),
   attempts: listed.attempts,
-  problem: listed.problem ?? null
+  ...listed.isDefect && { isDefect: true },
+  problem: problemOf(listed)
 })
 
 const toDetail = (name: string, detail: Overview.Detail): WorkflowSchemas.Detail => ({

@@ -76,7 +76,7 @@ export class ClusterGroup extends HttpApiGroup.make("cluster").add(
     success: HttpApiSchema.StreamNdjson({ schema: Schemas.LogEvent }),
     error
   }).annotateMerge(summary("Stream logs from all nodes as newline-delimited JSON", {
-    access: ["read", "functionOrProjectInQuery"]
+    access: ["read", "functionInQuery"]
   })),
   HttpApiEndpoint.post("handover", "/system/handover", {
     payload: Schemas.Handover,
@@ -388,7 +388,7 @@ export class JobsGroup extends HttpApiGroup.make("jobs").add(
     query: { ...query, ...ProjectFilter.parameters, ...JobSchemas.filter },
     success: paged(JobSchemas.Job),
     error
-  }).annotateMerge(summary("List jobs, newest first", { access: ["read", "functionOrProjectInQuery"] })),
+  }).annotateMerge(summary("List jobs, newest first", { access: ["read", "functionInQuery"] })),
   HttpApiEndpoint.get("get", "/system/jobs/:id", { params: job, success: JobSchemas.Detail, error })
     .annotateMerge(summary("Get a job and its request", { access: ["deploy", "inHandler"] })),
   HttpApiEndpoint.post("retry", "/system/jobs/:id/retry", { params: job, success: JobSchemas.Job, error })

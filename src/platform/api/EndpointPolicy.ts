@@ -11,7 +11,6 @@ export type Limit =
   | "clusterWide"
   | "functionInPath"
   | "functionInQuery"
-  | "functionOrProjectInQuery"
   | "namespaceInQuery"
   | "projectInPath"
   | "secretInPath"

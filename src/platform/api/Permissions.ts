@@ -2,6 +2,7 @@
 import * as Effect from "effect/Effect"
 import * as Grant from "../../contract/protocol/Grant.ts"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
+import { abridge } from "../../os/text/Phrase.ts"
 import { Author } from "../catalog/Author.ts"
 import * as AdminError from "./AdminError.ts"
 import type { Limit, Policy } from "./EndpointPolicy.ts"
@@ -62,27 +63,26 @@ export const requireProject = (
   )
 }
 
-const allFunctions = (advice: string): Check => ({ grant }) =>
-  grant?.functions === undefined ? Effect.void : Effect.fail(
-    forbidden(grant, `is limited to ${grant.functions.slice(0, 5).join(", ") || "no functions"}: ${advice}`)
+const allFunctions: Check = ({ grant }) => {
+  if (grant?.functions === undefined) return Effect.void
+  const names = abridge(grant.functions, 5) || "no functions"
+  return Effect.fail(
+    forbidden(grant, `is limited to ${names}: this request requires a token with access to all functions`)
   )
+}
 
 const checks: Readonly<Record<Limit, Check>> = {
   always: () => Effect.void,
   inHandler: () => Effect.void,
-  clusterWide: allFunctions("this request requires a token with access to all functions"),
+  clusterWide: allFunctions,
   functionInPath: ({ grant, params }) => require(grant, "functions", [params.name ?? ""]),
   namespaceInQuery: ({ grant, query }) => require(grant, "namespaces", [query.get("namespace") ?? ""]),
   secretInPath: ({ grant, params }) => require(grant, "secrets", [params.name ?? ""]),
-  // With these two, the handler must call `requireProject` or check each function, because production and previews differ.
+  // The handler must also call `requireProject`, because production and previews differ.
   projectInPath: ({ grant, params: { name = "" } }) =>
     grant?.project === name ? Effect.void : requireProject(grant, { name }),
-  functionOrProjectInQuery: (request) =>
-    request.query.has("project") && !request.query.has("function") ? Effect.void : checks.functionInQuery(request),
-  functionInQuery: (request) => {
-    const name = request.query.get("function")
-    return name === null ? allFunctions("specify a function")(request) : require(request.grant, "functions", [name])
-  }
+  // Without that parameter, the handler must omit the functions that the token does not cover.
+  functionInQuery: ({ grant, query }) => require(grant, "functions", query.getAll("function"))
 }
 
 /** Runs `respond` if the policy allows the request. The token is recorded as the author of any deploy. */

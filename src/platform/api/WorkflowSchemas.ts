@@ -30,6 +30,8 @@ export const Execution = Schema.Struct({
   wakeAt: Schema.NullOr(Schema.String),
   /** The runs that have begun since one last ended in order. */
   attempts: Schema.Int,
+  /** Set while its failure counts as a problem of the cluster. Cancelling it dismisses that. */
+  isDefect: Schema.optionalKey(Schema.Boolean),
   /** Why its last run had to be repeated. */
   problem: Schema.NullOr(Schema.String)
 })

@@ -79,6 +79,10 @@ const isJson = (text: string): boolean => {
   }
 }
 
+/** Once a response has begun, the page cannot tell whether the function or the connection has broken it. */
+const explain = ({ result }: Draft, error: unknown): string =>
+  result === undefined ? Text.sentence(Client.toError(error).message) : "The response was cut short. See its logs."
+
 const call = async (name: string, draft: Draft): Promise<void> => {
   if (draft.call !== undefined) return
   const { signal } = draft.call = new AbortController()
@@ -99,8 +103,7 @@ const call = async (name: string, draft: Draft): Promise<void> => {
   try {
     await read(await Client.open("POST /system/call", { payload }, signal), draft, beganAt)
   } catch (error) {
-    const cause = signal.aborted ? "You stopped the call." : Text.sentence(Client.toError(error).message)
-    draft.problem = draft.result === undefined ? cause : `${cause} The response is incomplete.`
+    draft.problem = signal.aborted ? "You stopped the call." : explain(draft, error)
   }
   draft.call = undefined
   changed()

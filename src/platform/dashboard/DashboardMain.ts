@@ -59,13 +59,31 @@ const renderLists = (cluster: Cluster.Cluster): ReadonlyArray<Child> => {
   ]
 }
 
+/** The link that last led away from the lists. */
+let origin: Element | null = null
+
+const leave = ({ target }: MouseEvent): void => {
+  origin = target instanceof Element ? target.closest("a") : null
+}
+
+/** A `ref` that also scrolls the link back into view. */
+const comeBack = (lists: HTMLElement | null): void => {
+  if (lists !== null && origin instanceof HTMLElement) origin.focus()
+}
+
+/** The lists stay loaded behind another view, so that Back returns to the same row. */
 const renderMain = (cluster: Cluster.Cluster, trouble: string | undefined): Child => {
   const detail = renderDetail()
   return h(
     "main",
     { class: trouble === undefined ? undefined : "stale" },
     Checkup.view(cluster),
-    h("div", {}, detail, ...detail ? [] : renderLists(cluster)),
+    h(
+      "div",
+      {},
+      detail,
+      h("div", { hidden: Boolean(detail), ref: detail ? undefined : comeBack, onClick: leave }, ...renderLists(cluster))
+    ),
     Nodes.view(cluster)
   )
 }

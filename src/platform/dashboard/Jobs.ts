@@ -85,9 +85,6 @@ const renderJobs = (scope: Scope): ReadonlyArray<Child> => {
   const owner = name === undefined ? scope.query : { function: name }
   const query = { ...owner, state: selected && [selected], limit: pageSize, after: Address.get("jobs") }
   const page = Resource.readPage("GET /system/jobs", { query })
-  // A token that is limited to some functions cannot list the jobs of all functions.
-  if (name === undefined && Client.isOutOfScope(page.error)) return [remark("Choose a function to list its jobs.")]
-
   return [
     name !== undefined && remark(`The jobs of ${name}. `, link("Show all", addressOf(undefined))),
     tabs({

@@ -97,15 +97,9 @@ export const latest = (query: Query): Resource.Resource<ReadonlyArray<Line>> =>
     return Client.parseLog(await response.text()).toReversed()
   }, { timeoutMs: 10_000 })
 
-/** The address of the logs of one call, or of one function. */
+/** The address of the logs of one call, or of one function. It keeps the state of the lists, for the way back. */
 export const addressOf = (name: string | undefined, call?: string): string =>
-  Address.of({
-    path: "/logs",
-    project: Address.get("project"),
-    environment: Address.get("environment"),
-    function: name,
-    call
-  })
+  Address.changing({ path: "/logs", function: name, call, search: undefined })
 
 const describe = (line: Line): string => {
   if (line.event === "lost") return `${line.lines} log lines dropped`
@@ -151,7 +145,13 @@ export const view = (name: string | undefined): Element => {
 
 export const page = (): Child => {
   const name = Address.get("function")
-  const home = Address.of({ path: "/", project: Address.get("project"), environment: Address.get("environment") })
+  const home = Address.changing({
+    path: "/",
+    function: undefined,
+    call: undefined,
+    search: undefined,
+    execution: undefined
+  })
   return Panel.view({ key: `logs ${name}`, label: "Logs", class: "detail" }, () => [
     h(
       "header",

@@ -72,8 +72,27 @@ const cancel = (detail: Detail): Action.Action => ({
   }
 })
 
+const dismiss = (detail: Detail): Action.Action => ({
+  subject: `execution ${detail.id}`,
+  label: "Dismiss",
+  title: `Dismiss the failure of ${nameOf(detail)}`,
+  question: () => ({
+    title: `Dismiss ${nameOf(detail)}?`,
+    lines: ["It stays failed, but no longer counts as a problem."]
+  }),
+  run: async () => {
+    await Client.send("POST /system/executions/:id/cancel", { ...inputOf(detail), payload: {} })
+    return `Dismissed ${nameOf(detail)}`
+  }
+})
+
 const renderActions = (detail: Detail): ReadonlyArray<Child> => {
-  if (detail.state === "failed") return [Action.button(proceed("Retry", "retry", detail))]
+  if (detail.state === "failed") {
+    return [
+      Action.button(proceed("Retry", "retry", detail)),
+      detail.isDefect === true && Action.button(dismiss(detail))
+    ]
+  }
   if (isFinal(detail.state)) return []
   if (detail.isInterrupted) return [h("span", { class: "trouble" }, "It is being cancelled.")]
   return [

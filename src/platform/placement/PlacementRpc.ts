@@ -117,6 +117,7 @@ export class PlacementRpc extends RpcGroup.make(
       command: Schema.UndefinedOr(Schema.String),
       timeoutMs: Schema.optional(Schema.Finite),
       label: Schema.optional(Schema.String),
+      callId: Schema.optional(Schema.String),
       input: Schema.optional(Schema.String),
       isTerminal: Schema.optional(Schema.Boolean),
       unmasked: Schema.optional(Schema.Array(Schema.Literals(["stdout", "stderr"])))

@@ -4,6 +4,7 @@ import * as Console from "effect/Console"
 import * as Context from "effect/Context"
 import * as ErrorReporter from "effect/ErrorReporter"
 import * as Fiber from "effect/Fiber"
+import * as Formatter from "effect/Formatter"
 import * as HttpServerResponse from "effect/http/HttpServerResponse"
 import * as Logger from "effect/Logger"
 import type * as LogLevel from "effect/LogLevel"
@@ -47,6 +48,14 @@ const logger: Logger.Logger<unknown, void> = Logger.make((options) => {
 const errorOf = (reason: Cause.Reason<unknown>): unknown =>
   reason._tag === "Fail" ? reason.error : reason._tag === "Die" ? reason.defect : undefined
 
+/** `Cause.pretty` omits an error's fields, which are all that a tagged error without a message has to say. */
+const describeFields = (reason: Cause.Reason<unknown>): string => {
+  const error = errorOf(reason)
+  if (!(error instanceof Error) || error.message !== "") return ""
+  const fields = Object.entries(error).filter(([name]) => name !== "_tag" && name !== "cause")
+  return fields.length === 0 ? "" : `\n${error.name} ${Formatter.format(Object.fromEntries(fields))}`
+}
+
 /** Logs the errors that the call has not logged yet. Like a plain handler's exception, they bypass the app's logger. */
 export const logFailure = (fiber: AnyFiber, subject: string, reasons: ReadonlyArray<Cause.Reason<unknown>>): void => {
   const { parent, reported } = fiber.getRef(CurrentCall) ?? {}
@@ -56,7 +65,8 @@ export const logFailure = (fiber: AnyFiber, subject: string, reasons: ReadonlyAr
 
   const traceId = (parent ?? Context.getOrUndefined(fiber.context, Tracer.ParentSpan))?.traceId
   const trace = traceId === undefined ? "" : ` in trace ${traceId}`
-  fiber.getRef(Console.Console).error(`${subject} failed${trace}: ${Cause.pretty(Cause.fromReasons(fresh))}`)
+  const text = Cause.pretty(Cause.fromReasons(fresh)) + fresh.map(describeFields).join("")
+  fiber.getRef(Console.Console).error(`${subject} failed${trace}: ${text}`)
 }
 
 /** A handler's typed error is usually part of its contract. One that nothing handles is reported again by the server,

@@ -90,11 +90,11 @@ const decisions: Readonly<Record<string, ReadonlyArray<Probe>>> = {
   "PUT /system/kv/limit": namespaceAt("limit"),
   "GET /system/schedules": [...readable, { status: 403, path: "/system/schedules?function=bank" }],
   "GET /system/logs": [
-    ...denied,
+    ...readable,
     { status: 403, path: "/system/logs?function=bank&function=shop" },
     { status: 403, path: "/system/logs?project=bank" }
   ],
-  "GET /system/jobs": [...denied, { status: 403, path: "/system/jobs?function=bank&function=shop" }],
+  "GET /system/jobs": [...readable, { status: 403, path: "/system/jobs?function=bank&function=shop" }],
   "GET /system/jobs/:id": jobAt(""),
   "POST /system/jobs/:id/retry": jobAt("/retry"),
   "POST /system/jobs/:id/cancel": jobAt("/cancel"),

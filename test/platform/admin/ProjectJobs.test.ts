@@ -16,7 +16,7 @@ describe.each([false, true])("a project's jobs, if the store ignores the selecti
   const ledger = new Ledger.Ledger(JobTable.makeMemory(), { ...Ledger.defaultLimits, self: "a" })
   const jobs = Layer.mock(JobStore)({
     kind: "embedded",
-    counts: () => Effect.succeed([]),
+    counts: () => Effect.sync(() => ledger.counts([`["a"]`])),
     list: ({ queues, ...filter }) =>
       Effect.sync(() =>
         ledger.list({ filter: isOlder ? filter : { ...filter, queues }, groups: [`["a"]`] }).map(JobRecord.toJob)
@@ -27,7 +27,7 @@ describe.each([false, true])("a project's jobs, if the store ignores the selecti
   deploy({ "cart--next--shop": "2" }, { preview: "next" })
   deployAlone("bank", "1")
 
-  const queues = ["cart", "bank", "mail", "cart--next--shop", "bank", "bank", "cart"]
+  const queues = ["cart", "bank", "mail", "cart--next--shop", "bank", "removed", "cart"]
   for (const [at, queue] of queues.entries()) {
     const times = { createdAt: at, updatedAt: at, runAt: at }
     const version = { holders: ["a"], generation: 0, term: 0, revision: 0 }
@@ -44,7 +44,7 @@ describe.each([false, true])("a project's jobs, if the store ignores the selecti
 
   it("are paged like those of the cluster and of a function", () => {
     expect(list("")).toBe("j6 j5 j4 j3 j2 j1 j0")
-    expect(list("function=bank")).toBe("j5 j4 j1")
+    expect(list("function=bank")).toBe("j4 j1")
     expect(list("project=shop")).toBe("j6 j2 j0")
     expect(list("project=shop&preview=next")).toBe("j3")
     expect(list("project=")).toBe("j5 j4 j1")
@@ -53,7 +53,7 @@ describe.each([false, true])("a project's jobs, if the store ignores the selecti
 
   it("are limited to a token's functions", () => {
     const grant: Grant = { id: "1", name: "ci", scope: "read", functions: ["mail"] }
-    expect([list("project=shop", grant), list("project=", grant)]).toEqual(["j2", ""])
+    expect([list("", grant), list("project=shop", grant), list("project=", grant)]).toEqual(["j2", "j2", ""])
     expect(ask("b", "GET", "/system/jobs?project=shop&function=cart", undefined, grant).status).toBe(403)
   })
 })

@@ -19,6 +19,7 @@ const orders = `import { NonRetryableError, WorkflowEntrypoint } from "shoal/wor
 export class Order extends WorkflowEntrypoint {
   async run({ instanceId }, step) {
     await step.do("reserve", () => {
+      if (instanceId === "order-3") process.exit(1)
       if (instanceId === "order-2") throw new NonRetryableError("the shelf is empty")
     })
     await step.sleep("delivery", "1 hour")
@@ -92,6 +93,11 @@ it("shows why a job died, links to its logs, and reaches every dead job", async 
   await page.shows(/charging card-5\.[^]*Error: card was declined\s+at /)
   expect(await page.text()).not.toContain("card-4.")
   await Visit.inspect(page, "job-logs")
+
+  await page.run("history.back()")
+  const row = `(({ bottom, top }) => top >= 0 && bottom <= innerHeight && document.activeElement.className)(
+    document.activeElement.getBoundingClientRect())`
+  await expect.poll(() => page.run(row)).toBe("bad cause")
 })
 
 it("searches the logs by text and by call ID", async () => {
@@ -161,6 +167,12 @@ it("finds a workflow by its key, and does not list its timer as a job", async ()
   await page.click("order-2")
   await page.click("Logs", ".timeline .failed a")
   await page.shows("the shelf is empty")
+
+  await page.run("history.back()")
+  await page.click("Dismiss")
+  await Visit.answer(page, "Dismiss")
+  await page.shows("Dismissed Order order-2")
+  expect(await page.run(`document.querySelector(".commands").innerText`)).toBe("Retry")
 })
 
 it("leads from a suspended execution without steps to its exception", async () => {
@@ -200,4 +212,10 @@ it("moves the focus into an execution, its question, and back", async () => {
   await page.press("Enter", 13)
   await page.shows("cancelled since")
   expect(await page.run(`document.activeElement.closest(".execution") !== null`)).toBe(true)
+})
+
+it("says that an execution's instance keeps stopping", async () => {
+  await node().call("/function/orders", { method: "POST", body: "order-3" })
+  await page.run(`location.hash = "#/?workflow-key=order-3"`)
+  await page.shows(/order-3\s+Order in orders\s+its instance keeps stopping/)
 })

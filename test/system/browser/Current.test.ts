@@ -49,6 +49,18 @@ it("shows a response as it was sent", async () => {
   await page.close()
 })
 
+it("does not blame the node for a response that the function breaks", async () => {
+  const stream = `new ReadableStream({ start(sink) {
+    sink.enqueue(new TextEncoder().encode("part"))
+    setTimeout(() => sink.error(new Error("broken")), 500)
+  } })`
+  await Visit.deploy(node(), "torn", answer(stream))
+  const page = await visit("#/apps/torn")
+  await page.click("Call", "form button")
+  await page.shows(/The response was cut short[^]*part/)
+  await page.close()
+})
+
 it("keeps a form's input and focus through polls and other tabs", async () => {
   const page = await visit("#/apps/exact")
   await page.shows("Versions")

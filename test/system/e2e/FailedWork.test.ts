@@ -5,6 +5,7 @@ import * as Path from "node:path"
 import type * as JobSchemas from "../../../src/platform/api/JobSchemas.ts"
 import type { Schedule } from "../../../src/platform/api/ScheduleSchemas.ts"
 import type * as Event from "../../../src/platform/telemetry/logs/Event.ts"
+import { write } from "../../bundler/Project.ts"
 import { LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
 const secret = "clé  secrète+100%"
@@ -100,4 +101,47 @@ it("shows why a scheduled run has given up", async () => {
   await deploy("final", "--schedule=*/3 * * * * *", "--env=FINAL=1")
   await expect.poll(() => lastRunOf("final")).toMatchObject({ state: "dead", error: exception })
   await expect.poll(() => run(["schedules", "show", "final"])).toContain(`last error ${exception}`)
+})
+
+it("blames a failed start, whichever node gets the job or the call", async () => {
+  const [file, flag] = [Path.join(cluster.folder, "boot.js"), Date.now() + 15_000]
+  const boot = `if (Date.now() > ${flag}) throw new Error("cannot reach " + process.env.TOKEN)
+    setTimeout(() => process.exit(0), ${flag} - Date.now() + 1)
+    export default () => new Response()`
+  Fs.writeFileSync(file, boot)
+  await run(["deploy", file, "--secret=TOKEN", "--job-attempts=1"])
+  await waitUntil("it no longer starts", async () => (await cluster.node("n1").call("/function/boot")).status === 502)
+
+  const cause = "Error: cannot reach [secret]"
+  for (const node of cluster.nodes) {
+    const { callId } = JSON.parse((await node.call("/async-function/boot", { method: "POST" })).body)
+    await expect.poll(() => node.json(`/system/jobs/${callId}`)).toMatchObject({ state: "dead", error: cause })
+
+    const { body, headers } = await node.call("/function/boot")
+    expect(body).not.toContain("cannot reach")
+    await expect.poll(async () => JSON.stringify(await readLogs(`call=${headers["x-call-id"]}`))).toContain(cause)
+  }
+})
+
+it("logs a scheduled command's output under its job", async () => {
+  const folder = Path.join(cluster.folder, "app")
+  write(folder, {
+    "package.json": JSON.stringify({ scripts: { start: "node server.js" } }),
+    "server.js": `require("node:http").createServer((_, response) => response.end()).listen(process.env.PORT)`,
+    "report.js": `throw new Error("the report broke")`
+  })
+  await run(["deploy", folder, "--schedule=@yearly", "--schedule-command=node report.js", "--job-attempts=1"])
+  const { callId } = JSON.parse(await run(["schedules", "run", "app", "--json"]))
+  await expect.poll(async () => (await readLogs(`call=${callId}`)).map(({ text }) => text))
+    .toContain("[schedule] Error: the report broke")
+})
+
+it("gives a limited token the logs and jobs of its own functions only", async () => {
+  const { token } = JSON.parse(await run(["token", "create", "own", "--function=pay", "--json"]))
+  const headers = { authorization: `Bearer ${token}` }
+  const read = async (path: string) => (await cluster.node("n2").call(path, { headers })).body
+  const namesIn = (items: ReadonlyArray<{ function: string | null }>) => new Set(items.map((item) => item.function))
+
+  expect(namesIn(parse(await read("/system/logs")))).toEqual(new Set(["pay"]))
+  expect(namesIn(JSON.parse(await read("/system/jobs")))).toEqual(new Set(["pay"]))
 })

@@ -40,7 +40,7 @@ export const run = (spec: Executor.TaskSpec, { graceMs, memory, nice, onLog, sup
           return void (resident.memoryMb = message.mb)
         case "Line": {
           const text = message.line.text === "" ? "" : `[${label ?? "run"}] ${message.line.text}`
-          return onLog({ ...message.line, instance: `task-${id}`, name, version, text })
+          return onLog({ ...message.line, callId: spec.callId, instance: `task-${id}`, name, version, text })
         }
         case "Output": {
           const { base64, stream } = message

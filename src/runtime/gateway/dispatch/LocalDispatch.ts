@@ -213,6 +213,15 @@ export class LocalDispatch implements Owner<Call> {
     this.#lifecycle.fail(call, "bad-reply", { message: "the function returned an invalid status or invalid headers" })
   }
 
+  /** Logs why this node could not start a call's function. The start's own line has no call ID, because many calls share it. */
+  blameStart(call: Call): void {
+    const { info: { callId }, pool: { manifest, startError: cause } } = call
+    if (cause === undefined) return
+
+    this.log("error", Executor.logged.failure, { function: manifest.name, version: manifest.version, callId, cause })
+    call.exception = this.work.summarize(manifest, cause)
+  }
+
   /** Reads the exception that a job's response reports. Only this node can mask it, because the node that owns the job
    * does not know which secrets the instance holds. */
   #findException({ info, pool }: Call, raw: Uint8Array): string | undefined {

@@ -105,6 +105,8 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   readonly #superseded = new Set<Slot>()
   #failures = 0
   protected failedUntil = 0
+  /** Why the latest start failed, until one succeeds. */
+  startError: string | undefined
   /** When the backoff after a capacity error ends. */
   protected fullUntil = 0
 
@@ -492,6 +494,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
   #onStarted(instance: Executor.Instance, startReason: InstancePolicy.StartReason): void {
     if (this.slots.length === 0) this.settledAt = this.#owner.now()
     this.#failures = 0
+    this.startError = undefined
     KeepWarm.recordStart(this.usage, instance.initMs)
 
     const slot = new Slot(instance, this.#owner.now(), startReason)
@@ -583,6 +586,7 @@ export abstract class InstanceSet implements InstancePolicy.FunctionState {
     // A deploy reports the failure to its client, and an interrupted start is not a fault.
     const level = this.isBeingChecked || InstanceStart.isInterrupted(reason) ? "info" : "error"
     this.#failures++
+    this.startError = error.message
     this.#noteCrash({ reason, message: error.message, hadStarted: false })
     this.failedUntil = this.#owner.now() + Math.min(maxBackoffMs, minBackoffMs * 2 ** (this.#failures - 1))
     this.#logFailure(level, error)

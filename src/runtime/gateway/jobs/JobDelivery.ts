@@ -116,9 +116,9 @@ export class JobDelivery {
   }
 
   #runCommand(resolved: Resolved): void {
-    const { delivery: { attempt, report }, manifest, request: { command } } = resolved
+    const { delivery: { attempt, job, report }, manifest, request: { command } } = resolved
     if (this.#options.dispatcher.draining) return report(shed)
-    const run = { command, label: "schedule", timeoutMs: manifest.limits.timeoutMs, isStreamed: false }
+    const run = { command, label: "schedule", callId: job.id, timeoutMs: manifest.limits.timeoutMs, isStreamed: false }
     this.#options.link.request("command", { _tag: "Run", manifest, ...run }, {}, (exit) => {
       const message = `the command ${exit?.message ?? "was interrupted"}`
       const outcome: JobLink.Outcome = exit?.code === 0

@@ -147,7 +147,7 @@ const operate = /* @__PURE__ */ Effect.fnUntraced(function*(
   )
   if (done === undefined || !("stop" in done) || !(done.stop instanceof LimitError)) return done
 
-  yield* Effect.logWarning("step failed", Cause.die(done.stop))
+  yield* Effect.logWarning("activity failed", Cause.die(done.stop))
   return { outcome: Outcomes.fromExit(Exit.die(done.stop)) }
 })
 
