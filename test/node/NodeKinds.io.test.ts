@@ -23,7 +23,7 @@ const declarationsIn = (text: string) =>
       new Map(fields.map((field) => [childrenOf(field, "key")[0]?.["name"], childrenOf(field, "value")[0]]))
     )
     // A kind that is given another's name only reads that kind's values with another schema.
-    .filter((fields) => fields.get("name")?.["name"] !== "name")
+    .filter((fields) => !/^(?:\w+\.)?name$/.test(text.slice(fields.get("name")?.start, fields.get("name")?.end)))
     .map((fields) => ({
       name: nameOf(text, fields.get("name")),
       rules: [...fields.keys()].filter((key) => key !== "name" && key !== "schema")

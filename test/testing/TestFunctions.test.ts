@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, it, onTestFinished } from "@effect/vitest"
-import { Config, Effect, ErrorReporter, Fiber, Layer, Logger, Option, Schema, Stream, Tracer } from "effect"
+import { Config, Data, Effect, ErrorReporter, Fiber, Layer, Logger, Option, Schema, Stream, Tracer } from "effect"
 import { HttpRouter, HttpServerResponse } from "effect/http"
 import { HttpApi, HttpApiBuilder, HttpApiEndpoint, HttpApiGroup } from "effect/http-api"
 import { Rpc, RpcGroup } from "effect/rpc"
@@ -276,6 +276,14 @@ describe("Functions.serve", () => {
 
     expect([seen, functions.logs()]).toMatchObject([[["sending"], "down"], [{ level: "error" }]])
     expect(spans.map(({ traceId }) => traceId)).toEqual(["a".repeat(32), "a".repeat(32)])
+  })
+
+  it("logs the fields of a tagged error without a message", async () => {
+    class Declined extends Data.TaggedError("Declined")<{ readonly reason: string }> {}
+    const functions = await open(Functions.run(HttpRouter.add("GET", "/", Effect.die(new Declined({ reason: "stolen" })))))
+
+    await functions.fetch("app")
+    expect(functions.logs()).toMatchObject([{ text: expect.stringContaining(`Declined {"reason":"stolen"}`) }])
   })
 
   it("logs a defect of an HttpApi once, and neither a declared error nor a bad request", async () => {

@@ -70,10 +70,13 @@ const membership = Layer.mock(Membership)({
 const at = "2026-01-31T12:00:00.000Z"
 
 /** The log of a function `hello` that wrote three lines. */
+const selectsHello = (filter: Parameters<Logs["Service"]["read"]>[0]): boolean =>
+  (filter.function ?? "hello") === "hello" && filter.functions?.includes("hello") !== false
+
 const logs: Logs["Service"] = {
   read: (filter) =>
     Effect.succeed({
-      events: (filter.function ?? "hello") !== "hello" ? [] : ["one", "two", "three"].map((text) => ({
+      events: !selectsHello(filter) ? [] : ["one", "two", "three"].map((text) => ({
         event: "line",
         at,
         node: "a",

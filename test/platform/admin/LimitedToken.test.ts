@@ -223,6 +223,7 @@ const setUp = async () => {
   const jobs = Layer.mock(JobStore)({
     kind: "embedded",
     counts: () => Effect.succeed([{ queue: "bank", waiting: 0, running: 0, succeeded: 0, dead: 1, cancelled: 0 }]),
+    list: () => Effect.succeed([job]),
     get: (id) => Effect.succeed(id === job.id ? Option.some({ ...job, element: {} }) : Option.none())
   })
   const unset = { source: null, issuer: null, expiresAt: null, nextOrderAt: null, error: null, remedy: null }

@@ -73,8 +73,7 @@ describe("a limited deploy token", () => {
       ),
       ["POST", "domains", { domain: "shop.example.com", function: "bank" }],
       ["DELETE", "functions", { functionName: "bank" }],
-      ["GET", "logs?function=bank&function=shop"],
-      ["GET", "logs?call=1"]
+      ["GET", "logs?function=bank&function=shop"]
     ]
     for (const [method, path, body] of attempts) {
       const response = as(limited, method, `/system/${path}`, body)
@@ -82,6 +81,8 @@ describe("a limited deploy token", () => {
     }
     assert.strictEqual(as(limited, "DELETE", "/system/domains", { domain: "bank.example.com" }).status, 404)
     assert.deepStrictEqual(state(), before)
+    assert.include(JSON.stringify(ask("b", "GET", "/system/logs?call=1").body), "hello")
+    assert.notInclude(JSON.stringify(as(limited, "GET", "/system/logs?call=1")), "hello")
     for (const path of ["/system/functions", "/system/domains"]) {
       const text = JSON.stringify(as(limited, "GET", path).body)
       assert.include(text, "shop")

@@ -259,7 +259,6 @@ describe("a project's token", () => {
         "functions/cart/env",
         "volumes/cart/export",
         "jobs?function=cart",
-        "jobs?project=shop&preview=pr-1",
         "logs?project=shop",
         "logs?project=shop&preview=pr-1&function=cart"
       ]
@@ -274,6 +273,7 @@ describe("a project's token", () => {
 
     expect(request("GET functions").body).toMatchObject([{ name }])
     expect(request("GET projects").body).toMatchObject([{ preview: "pr-1" }])
+    expect(request("GET jobs?project=shop&preview=pr-1").status).toBe(200)
     expect(request("DELETE projects/shop", { preview: "pr-1" }).body).toMatchObject({ functions: [name] })
   })
 })
