@@ -18,6 +18,7 @@ const charge = `export default async (request) => {
 const orders = `import { NonRetryableError, WorkflowEntrypoint } from "shoal/workflows"
 export class Order extends WorkflowEntrypoint {
   async run({ instanceId }, step) {
+    if (instanceId === "order-4") throw new TypeError("a bug")
     await step.do("reserve", () => {
       if (instanceId === "order-3") process.exit(1)
       if (instanceId === "order-2") throw new NonRetryableError("the shelf is empty")
@@ -168,10 +169,12 @@ it("finds a workflow by its key, and does not list its timer as a job", async ()
   await page.click("Logs", ".timeline .failed a")
   await page.shows("the shelf is empty")
 
-  await page.run("history.back()")
+  await node().call("/function/orders", { method: "POST", body: "order-4" })
+  await page.run(`location.hash = "#/?workflow-key=order-4"`)
+  await page.click("order-4")
   await page.click("Dismiss")
   await Visit.answer(page, "Dismiss")
-  await page.shows("Dismissed Order order-2")
+  await page.shows("Dismissed Order order-4")
   expect(await page.run(`document.querySelector(".commands").innerText`)).toBe("Retry")
 })
 
