@@ -1,4 +1,4 @@
-import { assert, describe, it } from "@effect/vitest"
+import { assert, describe, it, onTestFinished, vi } from "@effect/vitest"
 import * as FastParser from "../../../src/runtime/gateway/http/FastParser.ts"
 import * as Readers from "./Readers.ts"
 import type { Read } from "./Side.ts"
@@ -32,6 +32,9 @@ describe("The fast HTTP parser", () => {
   })
 
   it("matches node:http on split, pipelined, repeated, malformed and half-closed connections", async () => {
+    // On a busy machine, one side's timer would probe a half-closed connection before the other's.
+    vi.useFakeTimers({ toFake: ["setTimeout", "clearTimeout"] })
+    onTestFinished(() => void vi.useRealTimers())
     const { failure, outcomes } = await Readers.connections({ count: 5000, seed: 5 })
     assert.isUndefined(failure)
     assert.isAbove(outcomes["read here"] ?? 0, 500)
