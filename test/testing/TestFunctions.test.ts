@@ -280,7 +280,9 @@ describe("Functions.serve", () => {
 
   it("logs the fields of a tagged error without a message", async () => {
     class Declined extends Data.TaggedError("Declined")<{ readonly reason: string }> {}
-    const functions = await open(Functions.run(HttpRouter.add("GET", "/", Effect.die(new Declined({ reason: "stolen" })))))
+    const functions = await open(
+      Functions.run(HttpRouter.add("GET", "/", Effect.die(new Declined({ reason: "stolen" }))))
+    )
 
     await functions.fetch("app")
     expect(functions.logs()).toMatchObject([{ text: expect.stringContaining(`Declined {"reason":"stolen"}`) }])
