@@ -10,7 +10,7 @@ import * as Toasts from "./Toasts.ts"
 const restMs = 1000
 
 export interface Action {
-  /** What the action changes, such as one job. A subject has one action at a time. */
+  /** Identifies the action's target, such as a job. Only one action runs on a target at a time. */
   readonly subject: string
   readonly label: string
   /** Names the action and its subject, for screen readers and while it runs. */

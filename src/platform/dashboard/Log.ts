@@ -97,7 +97,7 @@ export const latest = (query: Query): Resource.Resource<ReadonlyArray<Line>> =>
     return Client.parseLog(await response.text()).toReversed()
   }, { timeoutMs: 10_000 })
 
-/** The address of the logs of one call, or of one function. It keeps the state of the lists, for the way back. */
+/** Links to a call's or a function's logs. The address keeps the lists' filters, so that Back restores them. */
 export const addressOf = (name: string | undefined, call?: string): string =>
   Address.changing({ path: "/logs", function: name, call, search: undefined })
 

@@ -25,7 +25,7 @@ export class MemoryCall {
   failure: CallError.Reason | undefined
   /** Why the function did not start. */
   startError: string | undefined
-  /** What the function has thrown, or has reported with its response. */
+  /** The exception that the function threw, or reported in its response. */
   exception: string | undefined
   readonly #options: Options
   readonly #reply = Promise.withResolvers<ResponseHeadCache.Head | undefined>()

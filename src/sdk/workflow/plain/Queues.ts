@@ -86,7 +86,7 @@ export const makeProducer = (enqueue: Enqueue, target: string, { delaySeconds: u
 interface Result {
   /** The delay of a retry, or undefined if the handler has acknowledged the message. */
   readonly delayMs: number | undefined
-  /** What the handler has thrown. See `JobHeaders.exception`. */
+  /** The handler's exception. See `JobHeaders.exception`. */
   readonly exception?: string | undefined
 }
 
