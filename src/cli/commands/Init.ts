@@ -144,12 +144,13 @@ const fromTemplate = (directory: string, template: Templates.Template, kept: Pre
   }
 }
 
+/** Returns the directory of the package that the CLI runs from. */
+const packageOf = (entry: string): string =>
+  Packages.projectOf(dirname(existsSync(entry) ? realpathSync(entry) : entry))
+
 /** Returns the command that adds the running release of Shoal to a project, and runs its tests. */
-const installCommand = (entry: string): string => {
-  const folder = dirname(existsSync(entry) ? realpathSync(entry) : entry)
-  const source = Packages.isInShoal(folder)
-    ? `"./$(npm pack --silent ${quote(Packages.projectOf(folder))})"`
-    : "SHOAL_TARBALL"
+const installCommand = (root: string): string => {
+  const source = Packages.isInShoal(root) ? `"./$(npm pack --silent ${quote(root)})"` : "SHOAL_TARBALL"
   return `npm install --save-dev ${source} && npm test`
 }
 
@@ -293,7 +294,8 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
     Schema.UndefinedOr(Schema.Literals(Templates.names)),
     flags.template
   )
-  const template = language && Templates.all[language]
+  const root = packageOf(session.entry)
+  const template = language && (yield* attempt(directory, () => Promise.resolve(Templates.load(language, root))))
   if (template !== undefined && (from ?? flags.stage ?? flags.runtime) !== undefined) {
     return yield* new UsageError({
       message: "--template creates a new function, so it takes no --from, --stage or --runtime"
@@ -331,7 +333,7 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   }
   const files = Object.keys(contents).map((file) => join(directory, file))
   const { current } = yield* Effect.orElseSucceed(Contexts.read, () => ({ current: Contexts.local }))
-  const setup = template?.hasTests === true ? installCommand(session.entry) : template?.setup
+  const setup = template?.hasTests === true ? installCommand(root) : template?.setup
   const plan = template === undefined
     ? yield* Progress.unless(flags.json, "planning a deploy", DryRun.plan(directory, plain))
     : undefined

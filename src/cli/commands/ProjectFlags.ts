@@ -30,7 +30,7 @@ const sharedFlags: ReadonlyArray<string> = [
 const givenIn = (flags: Flags): ReadonlyArray<string> =>
   Object.entries(flags).filter(([, value]) => value !== false && [value ?? []].flat().length > 0).map(([name]) => name)
 
-const checkMembers = Effect.fnUntraced(function*({ paths }: Flags) {
+const checkMembers = Effect.fnUntraced(function*(paths: ReadonlyArray<string>) {
   // The deploy itself reports an invalid declaration.
   const found = yield* Effect.forEach(paths, (path) => Effect.orElseSucceed(Project.findMember(path), () => undefined))
   if (found.every((member) => member === undefined)) return
@@ -40,33 +40,33 @@ const checkMembers = Effect.fnUntraced(function*({ paths }: Flags) {
   )
 })
 
-/** Returns the project's directory, or undefined if the command deploys separate functions. */
+/** Returns the project's directory, or the paths of separate functions. */
 export const select = Effect.fnUntraced(function*(flags: Flags) {
   if (flags.keep === true && flags.replace === true) return yield* usage("--keep and --replace cannot be combined")
 
-  const { paths } = flags
-  const directory = (paths.length === 0 ? ["."] : paths).find((path) => path !== "" && Project.isAt(path))
+  const paths = Project.orWorkingDirectory(flags.paths)
+  const directory = paths.find((path) => path !== "" && Project.isAt(path))
   if (directory === undefined) {
-    if (paths.length === 0 && existsSync(Project.fileName)) {
+    if (flags.paths.length === 0 && existsSync(Project.fileName)) {
       return yield* usage(
         `${Project.fileName} needs a "name" and a list of "functions". To deploy without it, pass a PATH`
       )
     }
     if (paths.length === 0) {
       return yield* usage(
-        `argument PATH is missing for "shoal deploy", and no ${Project.fileName} here lists "functions"`
+        `argument PATH is missing for "shoal deploy", and this directory has no function.json or ${Project.fileName}`
       )
     }
-    yield* checkMembers(flags)
+    yield* checkMembers(paths)
     const flag = givenIn(flags).find((name) => projectFlags.includes(name))
     return flag === undefined
-      ? undefined
+      ? { _tag: "Functions", paths } as const
       : yield* usage(`--${flagName(flag)} needs a project: deploy the directory of a ${Project.fileName}`)
   }
 
   if (paths.length > 1) return yield* usage(`${directory} is a project, so deploy it without other paths`)
   const flag = givenIn(flags).find((name) => !projectFlags.includes(name) && !sharedFlags.includes(name))
-  if (flag === undefined) return directory
+  if (flag === undefined) return { _tag: "Project", directory } as const
   const option = flagName(flag)
   return yield* usage(
     `--${option} does not apply to a whole project: use "defaults" in ${Project.fileName}, ` +

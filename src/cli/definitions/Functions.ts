@@ -74,7 +74,8 @@ export const deploy = Command.make(
   {
     paths: Argument.String("path").pipe(
       Argument.withDescription(
-        "A .ts or .js file, a built app or a static site for each function, or the directory of a shoal.json"
+        "A .ts or .js file, a built app or a static site for each function, or the directory of a shoal.json; " +
+          "by default, this directory if it has a function.json or a shoal.json"
       ),
       Argument.variadic()
     ),
@@ -172,11 +173,12 @@ export const deploy = Command.make(
     ...client
   },
   Effect.fnUntraced(function*({ keepEnv, ...given }) {
-    const flags = { ...given, keep: given.keep || keepEnv }
+    const all = { ...given, keep: given.keep || keepEnv }
     const loadProject = () => import("../commands/ProjectDeploy.ts")
-    const directory = yield* loadAndRun(() => import("../commands/ProjectFlags.ts"), (_) => _.select(flags))
-    if (directory !== undefined) return yield* runClient(flags, loadProject, (_) => _.deploy(directory, flags))
+    const target = yield* loadAndRun(() => import("../commands/ProjectFlags.ts"), (_) => _.select(all))
+    if (target._tag === "Project") return yield* runClient(all, loadProject, (_) => _.deploy(target.directory, all))
 
+    const flags = { ...all, paths: target.paths }
     const load = () => import("../commands/Deploy.ts")
     // A dry run does not contact the cluster, so it must not wait for an SSH connection.
     return yield* flags.dryRun && !flags.keep

@@ -7,7 +7,7 @@ export const init = Command.make("init", {
   template: text({
     flag: "template",
     metavar: "NAME",
-    description: "Create a starter function (typescript, effect, python or go), or a project",
+    description: "Create a starter function (typescript, effect, python or go), a project, or the app notes",
     default: "typescript, if the directory has no project"
   }),
   from: text({
@@ -41,6 +41,7 @@ export const init = Command.make("init", {
   Command.withDescription("Create a starter function, or translate another platform's project"),
   Command.withExamples([
     { command: "shoal init hello" },
+    { command: "shoal init notes --template notes", description: "Create an app with sign-in, SQL and a live page" },
     { command: "shoal init .", description: "Write a function.json for the project in this directory" }
   ])
 )

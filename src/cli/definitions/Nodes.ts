@@ -71,7 +71,7 @@ export const agent = Command.make("agent", {
 export const dev = Command.make("dev", {
   files: Argument.String("files").pipe(
     Argument.variadic(),
-    Argument.withDescription("Functions or projects to deploy and watch; by default, any project in this directory")
+    Argument.withDescription("Functions or projects to deploy and watch; by default, the one in this directory")
   ),
   nodes: text({
     flag: "nodes",

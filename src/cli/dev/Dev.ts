@@ -90,7 +90,7 @@ const warnAboutContext = Effect.gen(function*() {
 export const dev = Effect.fn("Dev.dev")(function*(flags: DevFlags) {
   const session = yield* Session
   const started = yield* Clock.currentTimeMillis
-  const paths = DevProject.withDefault(flags.files)
+  const paths = Project.orWorkingDirectory(flags.files)
   const files = yield* DevProject.expand(paths)
   const options = yield* optionsOf({ ...flags, files }, paths.filter(Project.isAt))
   yield* warnAboutContext

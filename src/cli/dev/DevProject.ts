@@ -15,10 +15,6 @@ export interface Dependencies extends DevFunctions.Dependencies {
 
 const pollInterval = "2 seconds"
 
-/** Without arguments, `shoal dev` runs the project in the working directory, if there is one. */
-export const withDefault = (paths: ReadonlyArray<string>): ReadonlyArray<string> =>
-  paths.length === 0 && Project.isAt(".") ? ["."] : paths
-
 /** Replaces each project with the paths of its functions. */
 export const expand = (paths: ReadonlyArray<string>): Effect.Effect<ReadonlyArray<string>, CommandError> =>
   Effect.forEach(paths, (path) =>

@@ -1,9 +1,10 @@
 /** The starter functions of `shoal init`. Python and Go use Google's Functions Framework. */
 import * as EffectTemplate from "./EffectTemplate.ts"
 import * as EnvTypes from "./EnvTypes.ts"
+import * as NotesTemplate from "./NotesTemplate.ts"
 import * as ProjectTemplate from "./ProjectTemplate.ts"
 
-export const names = ["typescript", "python", "go", "effect", "project"] as const
+export const names = ["typescript", "python", "go", "effect", "project", "notes"] as const
 export type Name = typeof names[number]
 
 export interface Template {
@@ -91,7 +92,7 @@ const packageFiles = (test: string, devDependencies?: object, dependencies?: obj
   })
 })
 
-export const all: Readonly<Record<Name, Template>> = {
+export const all: Readonly<Record<Exclude<Name, "notes">, Template>> = {
   typescript: { files: { "index.ts": typescript }, fields: { main: "index.ts" } },
   effect: {
     files: {
@@ -130,3 +131,7 @@ export const all: Readonly<Record<Name, Template>> = {
     setup: "go mod tidy && CGO_ENABLED=0 go build -o bin/server ."
   }
 }
+
+/** `root` is the directory of Shoal's package. */
+export const load = (name: Name, root: string): Template =>
+  name === "notes" ? { ...NotesTemplate.read(root), hasTests: true } : all[name]

@@ -67,6 +67,10 @@ export const isAt = (directory: string): boolean => {
   return _tag === "Project" || _tag === "Doubtful"
 }
 
+/** Without paths, a command applies to the project or the function that the working directory declares, if any. */
+export const orWorkingDirectory = (paths: ReadonlyArray<string>): ReadonlyArray<string> =>
+  paths.length === 0 && (isAt(".") || FileTree.isFile("function.json")) ? ["."] : paths
+
 /** Lists `path` and the directories above it, which are relative if it is. */
 const upward = (path: string): ReadonlyArray<string> => {
   const parent = Path.join(path, "..")

@@ -115,6 +115,34 @@ describe.each(["local", "forwarded"])("a %s call", (route) => {
     for (const { response } of uploads) expect((await Nodes.read(await response)).text).toBe("1000")
   })
 
+  it("is not counted toward the default concurrency limit once it has begun an event stream", async () => {
+    await using site = await start("handler")
+    // A busy instance takes only 100 calls.
+    for (const instance of site.first.executor.started) Object.assign(instance, { utilization: 1 })
+    const viewers = []
+    for (let at = 0; at < 120; at++) {
+      viewers.push(await site.open())
+      site.calls[at]?.stream.head(events)
+    }
+    expect(site.calls).toHaveLength(120)
+    expect((await site.call()).text).toBe("page")
+
+    for (const { stream } of viewers) stream.end()
+    for (const { answer } of viewers) expect(await answer).toMatchObject({ status: 200, cut: false })
+  })
+
+  it("counts a new event stream toward an explicit concurrency limit", async () => {
+    await using site = await start("handler", { concurrency: 1 })
+    const { stream } = await site.open()
+    stream.head(events)
+    await site.sleep(100)
+    const page = site.call()
+    expect(await Promise.race([page, site.sleep(300)])).toBeUndefined()
+
+    stream.end()
+    expect((await page).text).toBe("page")
+  })
+
   it("leaves half of an explicit concurrency limit to other calls", async () => {
     await using site = await start("handler", { concurrency: 4 })
     for (let at = 0; at < 10; at++) await site.post({ "content-length": 5000 })

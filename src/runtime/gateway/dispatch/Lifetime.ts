@@ -73,6 +73,8 @@ export interface View {
   readonly sentBytes: number
   /** Read only when it matters, because it may have to parse the response head. */
   readonly content: Content
+  /** Whether the response is a feed that lasts for as long as its client stays. */
+  readonly isSubscription: boolean
   /** The peer that the call was forwarded to. */
   readonly node: string | undefined
   /** False if the call's client is the node that forwarded it. */
@@ -114,7 +116,7 @@ export type Cause = "no-response" | "too-long" | "idle" | "slow-client" | "drain
 
 export type Action =
   | "continue"
-  /** The client sends its body slowly, so the call should not keep other calls from its instance. */
+  /** The client sends its body slowly, or only listens, so the call should not keep other calls from its instance. */
   | "yield"
   /** The client reads slowly, so the rest of the response should be buffered. */
   | "buffer"
@@ -163,7 +165,8 @@ export const step = (self: Lifetime, call: View, tick: Tick): Action => {
       return isOverdue(self, call, tick) ? "no-response" : client
     case "responding":
       if (rules.streams === "at-once" || (now >= self.timeoutAt && outlastsTimeout(self, call, rules))) return "stream"
-      return isOverdue(self, call, tick) ? "too-long" : client
+      if (isOverdue(self, call, tick)) return "too-long"
+      return client === "continue" && call.isSubscription ? "yield" : client
     case "streaming":
       if (self.pressedAt !== undefined && now - self.pressedAt >= drainMsOf(call, tick)) return "drained"
       return now - self.activeAt >= rules.idleMs ? "idle" : client
