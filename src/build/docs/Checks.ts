@@ -12,7 +12,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
     warns: "A backup is incomplete, or a cluster of machines has none."
   },
   "calls": {
-    fails: "A function [fails or hangs](../operations/function-health.md#checks).",
+    fails: "A function [fails or hangs](monitoring.md#checks).",
     warns: "Some of its calls keep failing."
   },
   "certificates": {
@@ -21,7 +21,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   },
   "clock": { fails: "Two clocks are over a second apart." },
   "conflicts": { fails: "A deploy overrode a concurrent deploy or removal." },
-  "cpu": { warns: "The node is [short of CPU](../functions/runtimes.md#cpu-shortages)." },
+  "cpu": { warns: "The node is [short of CPU](runtimes.md#cpu-shortages)." },
   "crashes": { fails: "The node crashed three times in ten minutes.", warns: "It crashed within the last hour." },
   "datagrams": { fails: "UDP datagrams are not acknowledged." },
   "descriptors": { fails: "The open file limit is below 1,024, or 90% used." },
@@ -31,7 +31,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   },
   "domains": { fails: "A domain leads to no function, is claimed by two, or is hidden by the admin domain." },
   "functions": {
-    fails: "A function is in a [crash loop](../functions/runtimes.md#crash-loops).",
+    fails: "A function is in a [crash loop](runtimes.md#crash-loops).",
     warns: "Its only start has failed, or its minimum instances have no room."
   },
   "grants": {
@@ -40,7 +40,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   },
   "groups": {
     warns:
-      "A function [moved out of its group](../functions/groups.md#functions-that-move-out) after a fault, or a token [covers only part of a group](../operations/tokens.md#groups)."
+      "A function [moved out of its group](groups.md#functions-that-move-out) after a fault, or a token [covers only part of a group](security.md#groups)."
   },
   "handover": { fails: "Replicated state cannot be handed to a new master.", warns: "It may be out of date." },
   "internal": {
@@ -59,12 +59,12 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   },
   "kv": {
     fails:
-      "The [key-value store](../operations/kv-store.md) accepts no writes, has conflicts, or has no disk for a copy.",
+      "The [key-value store](store.md) accepts no writes, has conflicts, or has no disk for a copy.",
     warns: "A copy is out of reach or catching up, the store is 90% full, or a damaged file was set aside."
   },
-  "latency": { warns: "A function has [become slow](../operations/function-health.md#checks)." },
+  "latency": { warns: "A function has [become slow](monitoring.md#checks)." },
   "logs": { warns: "The node cannot write its error log." },
-  "machines": { fails: "A [machine](../operations/machines.md) has stopped." },
+  "machines": { fails: "A [machine](machines.md) has stopped." },
   "members": {
     fails: "A node has failed or cannot join, or there is no master.",
     warns:
@@ -79,20 +79,20 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   "packet size": { fails: "The network drops full-size packets." },
   "previews": {
     warns:
-      "Another check finds a problem that concerns only a [preview](../functions/projects.md#previews-and-environments). It is never sent as an alert."
+      "Another check finds a problem that concerns only a [preview](projects.md#previews-and-environments). It is never sent as an alert."
   },
   "processes": { fails: "A background process is in a crash loop.", warns: "It has exited three times in 15 minutes." },
   "public": {
-    fails: "A domain does not answer on a machine's [public listener](../operations/monitoring.md#domains).",
+    fails: "A domain does not answer on a machine's [public listener](monitoring.md#domains).",
     warns: "No other machine can test it."
   },
   "reboot": { fails: "A machine would not start its node after a reboot.", warns: "It cannot be examined over SSH." },
   "replication": { fails: "Code has too few copies." },
   "responses": {
-    warns: "A function's responses [stall after their headers](../operations/function-health.md#other-work)."
+    warns: "A function's responses [stall after their headers](monitoring.md#other-work)."
   },
   "schedules": {
-    fails: "A schedule cannot run, or [all its runs fail](../operations/function-health.md#other-work).",
+    fails: "A schedule cannot run, or [all its runs fail](monitoring.md#other-work).",
     warns: "One run keeps failing, or later ones are stuck behind its retry."
   },
   "secrets": { fails: "A secret that a function needs is missing or cannot be decrypted." },
@@ -101,7 +101,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
     warns: "They differ in another setting, or other nodes differ in such a setting."
   },
   "streams": { fails: "A node cannot connect to another, or sync its catalog." },
-  "tasks": { warns: "A function's `waitUntil` tasks [keep failing](../operations/function-health.md#other-work)." },
+  "tasks": { warns: "A function's `waitUntil` tasks [keep failing](monitoring.md#other-work)." },
   "tokens": { fails: "A long-lived access token expires within a week." },
   "upgrade": {
     fails: "An upgrade has failed or is stuck, or the release source cannot be read.",
@@ -115,7 +115,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
   "watch": { fails: "A node's reports do not arrive." },
   "workflows": {
     fails:
-      "An execution has [failed with a defect](../functions/workflows.md#when-a-step-fails) or is [stuck](../functions/workflows.md#stuck-executions), or the live version lacks its workflow.",
+      "An execution has [failed with a defect](workflows.md#when-a-step-fails) or is [stuck](workflows.md#stuck-executions), or the live version lacks its workflow.",
     warns: "An execution is suspended, or the store cannot be read."
   }
 }

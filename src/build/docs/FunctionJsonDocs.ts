@@ -40,8 +40,7 @@ const rows = (node: Node, prefix: string): ReadonlyArray<string> => [
   ...Object.entries(node.properties ?? {}).flatMap(([name, field]) => {
     const flag = field.flag === undefined ? "" : `\`--${flagName(field.flag)}\``
     const fallback = "default" in field ? `\`${JSON.stringify(field["default"])}\`` : field.defaultText ?? ""
-    const description = field.description?.replace(/\]\((?!\.)/g, "](../functions/")
-    const cells = [`\`${prefix}${name}\``, typeOf(field), fallback, flag, description]
+    const cells = [`\`${prefix}${name}\``, typeOf(field), fallback, flag, field.description]
     return [`| ${cells.join(" | ")} |`, ...rows(field, `${prefix}${name}.`)]
   }),
   ...node.anyOf?.flatMap((member) => rows(member, prefix)) ?? [],

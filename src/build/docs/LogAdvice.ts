@@ -31,7 +31,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     [
       "left before any member confirmed this member's last broadcasts",
-      "The events may be lost. The `cause` annotation says why; see [Delivery](../operations/events.md#delivery)."
+      "The events may be lost. The `cause` annotation says why; see [Delivery](membership.md#delivery)."
     ],
     [
       "could not examine a node before a change",
@@ -59,7 +59,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
       "refused a peer connection",
       "rejected a data connection",
       "rejected a connection that did not use",
-      "Look up the reason under [Rejected traffic](../operations/security.md#rejected-traffic)."
+      "Look up the reason under [Rejected traffic](security.md#rejected-traffic)."
     ],
     [
       "data connection to a peer failed",
@@ -76,7 +76,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     [
       "functions can read a private file",
-      "Move the file out of the directories that [sandboxes see](../operations/isolation.md), for example to "
+      "Move the file out of the directories that [sandboxes see](security.md#isolation), for example to "
       + "`/etc/shoal`."
     ],
     ["the configured cluster key may be", "Use the exact output of `shoal key generate`."],
@@ -150,7 +150,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ["backup lacks a key-value namespace", "Check `shoal kv status`, and take a new backup."],
     [
       "opened a namespace that is named like a function's binding; for that, provide Functions.layerAs",
-      "A [host app](../functions/effect.md#in-a-host-app) is using a shared namespace instead of the function's data."
+      "A [host app](effect.md#in-a-host-app) is using a shared namespace instead of the function's data."
     ],
     ["a key-value download failed", "Check `shoal kv status`, and repeat the export or the read."],
     [
@@ -165,7 +165,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     [
       "a deploy was overridden",
       "a function removal was overridden",
-      "Review the [conflict](../operations/replication.md#conflicts)."
+      "Review the [conflict](machines.md#conflicts)."
     ]
   ],
   Functions: [
@@ -196,7 +196,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ["an off-site backup failed", "Fix the logged cause, and run `shoal offsite run`."],
     [
       "a function has not started with the new value of a secret",
-      "A [gradual rotation](../functions/secrets.md#gradual-rotation) is stuck. Read `shoal logs NAME` or add memory. To "
+      "A [gradual rotation](secrets.md#gradual-rotation) is stuck. Read `shoal logs NAME` or add memory. To "
       + "end it at once, set the secret again without `--gradual`."
     ],
     [
@@ -213,13 +213,13 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     [
       "moved a misbehaving function out of its group",
-      "The function keeps running, in [instances of its own](../functions/groups.md#functions-that-move-out). Fix the "
+      "The function keeps running, in [instances of its own](groups.md#functions-that-move-out). Fix the "
       + "logged cause and deploy it again, or remove it from the group."
     ],
     [
       "the key-value store continues without its latest copy",
       "a merge skipped a large value that was only partly copied",
-      "A holder was [given up](../operations/kv-store.md#continue-without-a-lost-holder). If you still have its data "
+      "A holder was [given up](store.md#continue-without-a-lost-holder). If you still have its data "
       + "directory, start a node on it to merge its writes."
     ],
     [
@@ -243,7 +243,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     [
       "closed a key-value connection",
       "An instance took more than 30 seconds to transfer a value, or sent invalid data. Its pending operations fail with "
-      + "[`unavailable`](../functions/kv.md#errors). Check whether the function blocks its event loop."
+      + "[`unavailable`](kv.md#errors). Check whether the function blocks its event loop."
     ],
     [
       "replacing the process of a group",
@@ -252,26 +252,26 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     [
       "a group wrote a line that belongs to no member",
       "No action is needed, unless the line reports an error. It comes from Node.js, or from a callback that ran "
-      + "[outside its function's context](../functions/groups.md#what-can-still-cross). The line may also name a shared "
+      + "[outside its function's context](groups.md#what-can-still-cross). The line may also name a shared "
       + "object that was changed and restored."
     ],
     [
       "not enough capacity to run a function's minimum number of instances",
-      "Add nodes or lower the [minimum](../functions/scaling.md#minimum-instances)."
+      "Add nodes or lower the [minimum](scaling.md#minimum-instances)."
     ],
     [
       "function is overloaded",
       "Add a node, or raise `--instances` if the nodes have idle cores. See "
-      + "[Scaling](../functions/scaling.md#overload)."
+      + "[Scaling](scaling.md#overload)."
     ],
     [
       "evicted functions keep being started again",
-      "Add the memory that the message names, or put handlers in a [group](../functions/groups.md). See [Eviction](../functions/scaling.md#eviction)."
+      "Add the memory that the message names, or put handlers in a [group](groups.md). See [Eviction](scaling.md#eviction)."
     ],
     [
       "not enough memory to start a function",
       "a function was killed because the node ran out of memory",
-      "Add memory or a node, or lower the function's `--memory` limit. See [Memory](../functions/scaling.md#memory)."
+      "Add memory or a node, or lower the function's `--memory` limit. See [Memory](scaling.md#memory)."
     ],
     ["node is at capacity", "Add a node, or follow the advice in the log entry's `remedy` field."],
     ["too many clients", "Raise the limit on open files."],
@@ -291,7 +291,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     [
       "an execution continues in a job",
-      "Its [first run](workflow-details.md#inline-runs) was cut short, as by a timeout or an outage. Nothing is lost."
+      "Its [first run](workflows.md#inline-runs) was cut short, as by a timeout or an outage. Nothing is lost."
     ],
     ["dropped a workflow job that is malformed", "Something other than Shoal enqueued a job at the workflows' path."],
     [
@@ -303,7 +303,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     [
       "scheduled runs were skipped",
       "The cluster was down or the previous run had not finished. To avoid skipping runs, change the schedule's "
-      + "[policies](../functions/schedules.md#missed-runs)."
+      + "[policies](jobs.md#missed-runs)."
     ],
     [
       "cannot start a scheduled run; retrying",
@@ -332,7 +332,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     [
       "upgrade aborted",
       "the new release keeps crashing",
-      "See [Troubleshooting a stalled upgrade](../operations/upgrading.md#troubleshooting-a-stalled-upgrade)."
+      "See [Troubleshooting a stalled upgrade](upgrades.md#troubleshooting-a-stalled-upgrade)."
     ],
     ["cannot read the release source", "Check `--releases` and the source's credentials."],
     [
@@ -358,7 +358,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     [
       "state updates may be lost",
-      "The `reason` field names one of the [losses](../library/shared-map.md#losses) of an application's state."
+      "The `reason` field names one of the [losses](replicated-state.md#losses) of an application's state."
     ],
     [
       "skipped a shutdown step that did not finish",
@@ -366,7 +366,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     ],
     [
       "mailbox consumer failed and is restarting",
-      "Fix the error in your [mailbox's](../library/mailboxes.md) consumer."
+      "Fix the error in your [mailbox's](layers.md#mailboxes) consumer."
     ],
     [
       "mailbox closed before it handled every message",
@@ -402,7 +402,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
     [
       "event handler failed",
       "event handler was too slow",
-      "Fix or speed up your [handler](../operations/events.md#event-handlers)."
+      "Fix or speed up your [handler](membership.md#event-handlers)."
     ],
     [
       "ignoring an OpenTelemetry setting",
@@ -416,7 +416,7 @@ export const topics: Readonly<Record<string, ReadonlyArray<Entry>>> = {
   Library: [
     [
       "no leader can be elected",
-      "See [When no leader is elected](../library/leader-election.md#when-no-leader-is-elected)."
+      "See [When no leader is elected](elections.md#when-no-leader-is-elected)."
     ],
     [
       "leader task failed",

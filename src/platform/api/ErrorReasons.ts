@@ -88,7 +88,7 @@ export const reasons = {
     false,
     "A later release recorded the project's history. Use an upgraded node."
   ],
-  unshareable: [400, ["admin"], false, "The function [cannot join a group](../functions/groups.md#what-cannot-join)."],
+  unshareable: [400, ["admin"], false, "The function [cannot join a group](groups.md#what-cannot-join)."],
   unavailable: [503, ["catalog"], true, "The job store, a peer, or the function's record or code is unavailable."],
   "unknown-key": [404, ["admin"], false, "The key is not in the keyring."],
   "volume-down": [409, ["admin"], false, "The node that has the function's volume is not running."],

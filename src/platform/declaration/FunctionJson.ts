@@ -1,6 +1,6 @@
 /** Declares every field of `function.json`. The reference page and the JSON Schema for editors are generated from it.
  *
- * Descriptions are Markdown, with links relative to `docs/functions`. */
+ * Descriptions are Markdown, with links relative to `docs/reference`. */
 import * as Predicate from "effect/Predicate"
 import * as Record from "effect/Record"
 import * as Result from "effect/Result"
@@ -103,7 +103,7 @@ const Disposable = List(stored.volumes.schema.value.check(
  * need no code of their own. */
 export const Direct = Schema.Struct(
   {
-    volumes: field(Volumes, "The directories and data files to keep in a [volume](volumes.md).", "volume"),
+    volumes: field(Volumes, "The directories and data files to keep in a [volume](../functions/volumes.md).", "volume"),
     health: field(stored.health, "The URL path of the [health check](runtimes.md#health-checks).", "health"),
     startupMs: field(
       stored.startupMs,
@@ -116,14 +116,14 @@ export const Direct = Schema.Struct(
     graceMs: field(stored.graceMs, "The time for an instance to exit after SIGTERM.", "shutdownGrace", {
       text: "5000, or 2000 for a worker"
     }),
-    connections: field(Connections, "The limits of [WebSockets and long streams](websockets.md#connection-limits)."),
-    buffering: field(stored.buffering, "Buffers bodies for [slow clients](web-apps.md#slow-clients).", "buffering", {
+    connections: field(Connections, "The limits of [WebSockets and long streams](http.md#connection-limits)."),
+    buffering: field(stored.buffering, "Buffers bodies for [slow clients](apps.md#slow-clients).", "buffering", {
       text: "all but live streams"
     }),
-    affinity: field(stored.affinity, "Pins [sessions](websockets.md#session-affinity) to an instance.", "affinity"),
+    affinity: field(stored.affinity, "Pins [sessions](http.md#session-affinity) to an instance.", "affinity"),
     singleInstance: field(
       Schema.Boolean,
-      "Runs a [single instance](websockets.md#single-instance).",
+      "Runs a [single instance](http.md#single-instance).",
       "singleInstance",
       false
     ),
@@ -140,14 +140,14 @@ export const Direct = Schema.Struct(
     jobs: field(Jobs, "The settings of [background jobs](jobs.md#retries-and-dead-letters)."),
     keepPrefix: field(
       Schema.Boolean,
-      "Passes on the [full path](domains.md#what-the-function-sees).",
+      "Passes on the [full path](http.md#what-the-function-sees).",
       "keepPrefix",
       false
     ),
     keepDomainPrefix: field(Schema.Boolean, "Like `keepPrefix`, but only on a domain.", undefined, false),
     transactions: field(
       Schema.Boolean,
-      "Set it to `false` to forbid [transactions](transactions.md).",
+      "Set it to `false` to forbid [transactions](kv.md#transactions).",
       undefined,
       true
     )
@@ -158,12 +158,12 @@ export const Direct = Schema.Struct(
 export const ScheduleSettings = Schema.Struct({
   timezone: field(timezone, "An IANA time zone.", "timezone", { text: "the top-level `timezone`" }),
   path: field(path, "The URL path to POST to.", "schedulePath", defaults.path),
-  command: field(Tasks.Command, "A [command](schedules.md#scheduled-commands) to run instead.", "scheduleCommand"),
-  missed: field(missed, "The [missed runs](schedules.md#missed-runs) to catch up on.", "missed", defaults.missed),
+  command: field(Tasks.Command, "A [command](jobs.md#scheduled-commands) to run instead.", "scheduleCommand"),
+  missed: field(missed, "The [missed runs](jobs.md#missed-runs) to catch up on.", "missed", defaults.missed),
   missedWindowMs: field(missedWindowMs, "The maximum delay of a missed run.", "missedWindow", defaults.missedWindowMs),
-  overlap: field(overlap, "What to do if runs [overlap](schedules.md#overlapping-runs).", "overlap", defaults.overlap)
+  overlap: field(overlap, "What to do if runs [overlap](jobs.md#overlapping-runs).", "overlap", defaults.overlap)
 })
-const Cron = cron.annotateKey({ description: "A [cron expression](schedules.md#expressions)." })
+const Cron = cron.annotateKey({ description: "A [cron expression](jobs.md#expressions)." })
 const Schedule = Schema.Union([Text, Schema.Struct({ cron: Cron, ...ScheduleSettings.fields })])
 
 const Release = Schema.Union([
@@ -283,7 +283,7 @@ const Migrations = Schema.Union([
 
 /** The fields that an environment can override. */
 const Settings = Schema.Struct({
-  name: field(Manifest.FunctionName, "The function's [name](deploying.md#names).", "name", { text: "from the path" }),
+  name: field(Manifest.FunctionName, "The function's [name](deploys.md#names).", "name", { text: "from the path" }),
   main: field(Text, "The entry file, in place of the `Procfile` and the start script."),
   type: field(HandlerType, "The [handler type](routes.md#handler-types).", "type", { text: "detected" }),
   export: field(Text, "The export that holds the handler.", undefined, { text: "depends on `type`" }),
@@ -319,38 +319,38 @@ const Settings = Schema.Struct({
   ),
   headersForFiles: field(Schema.Boolean, "Applies `headers` only to static files, as Netlify does.", undefined, false),
   blocked: field(Text, "A reason to [refuse every deploy](routes.md#access-checks)."),
-  warnings: field(List(Text), "[Known problems](migrating.md#notes) that every deploy repeats."),
+  warnings: field(List(Text), "[Known problems](migration.md#notes) that every deploy repeats."),
   env: field(Variables, "[Environment variables](secrets.md#environment-variables).", "env"),
   envFile: field(TextOrList, "Env files to load. Variables in `env` take precedence.", "envFile"),
-  limits: field(Limits, "The function's [resource limits](../reference/limits.md#functions)."),
+  limits: field(Limits, "The function's [resource limits](limits.md#functions)."),
   external: field(TextOrList, "Packages to upload separately instead of bundling them.", "external"),
   runtime: field(Runtime, "Forces a [runtime](runtimes.md).", "runtime", { text: "detected" }),
   command: field(Command, "[Any server](runtimes.md#other-languages), in place of the `Procfile` and start script."),
   workerd: field(Workerd, "Runs a Cloudflare project [on workerd](cloudflare.md)."),
   spa: field(
     Schema.Boolean,
-    "Turns a static site's [single-page fallback](static-sites.md#single-page-apps) on or off.",
+    "Turns a static site's [single-page fallback](sites.md#single-page-apps) on or off.",
     "spa"
   ),
   static: field(
     Schema.NonEmptyString,
-    "A [directory](static-sites.md#static-files-of-a-server) to serve before the function."
+    "A [directory](sites.md#static-files-of-a-server) to serve before the function."
   ),
-  public: field(List(Glob), "Globs of the only static files to [publish](static-sites.md#public-files).", undefined, {
+  public: field(List(Glob), "Globs of the only static files to [publish](sites.md#public-files).", undefined, {
     text: "all"
   }),
-  private: field(List(Line), "Static files to [withhold](static-sites.md#public-files), as lines of `.gitignore`."),
-  files: field(TextOrList, "[Paths or globs](deploying.md#adding-and-excluding-files) to deploy. `!` excludes files."),
+  private: field(List(Line), "Static files to [withhold](sites.md#public-files), as lines of `.gitignore`."),
+  files: field(TextOrList, "[Paths or globs](deploys.md#adding-and-excluding-files) to deploy. `!` excludes files."),
   disposable: field(Disposable, "The files and directories that the app [can lose](volumes.md#data-outside-a-volume)."),
   secrets: field(List(Text), "[Secrets](secrets.md#secrets) to expose, as `NAME` or `VARIABLE=@NAME`.", "secret"),
   kv: field(
     Schema.Union([List(BindingName), stored.kv.schema]),
-    "[Key-value bindings](kv.md): a list of private ones, or the shared namespace of each.",
+    "[Key-value bindings](../functions/kv.md): a list of private ones, or the shared namespace of each.",
     "kv"
   ),
   sql: field(
     Schema.Union([List(BindingName), Databases]),
-    "[SQL databases](sql.md): a list of private ones, or the shared database of each."
+    "[SQL databases](../functions/sql.md): a list of private ones, or the shared database of each."
   ),
   migrations: field(
     Schema.Union([Schema.NonEmptyString, Schema.Record(BindingName, Migrations)]),
@@ -358,23 +358,23 @@ const Settings = Schema.Struct({
     undefined,
     { text: "`migrations` or `drizzle`" }
   ),
-  workflows: field(Schema.Record(BindingName, Workflow), "[Workflows](workflows.md), by the names of their bindings."),
-  queues: field(Queues, "[Queues](queues.md) that the function sends to, or consumes."),
-  domains: field(List(Domain), "The function's own [domains](domains.md).", "domain"),
+  workflows: field(Schema.Record(BindingName, Workflow), "[Workflows](../functions/workflows.md), by the names of their bindings."),
+  queues: field(Queues, "[Queues](jobs.md#queues) that the function sends to, or consumes."),
+  domains: field(List(Domain), "The function's own [domains](../functions/domains.md).", "domain"),
   ...Direct.fields,
-  schedule: field(Schema.Union([Schedule, List(Schedule)]), "Up to 10 [schedules](schedules.md#settings).", "schedule"),
+  schedule: field(Schema.Union([Schedule, List(Schedule)]), "Up to 10 [schedules](jobs.md#settings).", "schedule"),
   timezone: field(timezone, "The time zone of schedules that set none.", "timezone", defaults.timezone),
-  release: field(Release, "A [command](processes.md#release-command) to run before the version goes live.", "release"),
-  processes: field(Processes, "[Background processes](processes.md#background-processes) by name.", "process"),
+  release: field(Release, "A [command](runtimes.md#release-command) to run before the version goes live.", "release"),
+  processes: field(Processes, "[Background processes](runtimes.md#background-processes) by name.", "process"),
   procfile: field(
     Schema.Boolean,
-    "Also runs the [other lines](processes.md#procfile) of the `Procfile`.",
+    "Also runs the [other lines](runtimes.md#procfile) of the `Procfile`.",
     "procfile",
     false
   ),
   web: field(
     Schema.Boolean,
-    "Whether the app [serves requests](processes.md#apps-without-a-web-server).",
+    "Whether the app [serves requests](runtimes.md#apps-without-a-web-server).",
     "noWeb",
     true
   )
@@ -385,7 +385,7 @@ export const FunctionJson = Schema.Struct({
   ...Settings.fields,
   environments: field(
     Schema.Record(Text, Schema.Record(Text, Schema.Unknown)),
-    "Named sets of these fields, for [staging and production](deploying.md#environments)."
+    "Named sets of these fields, for [staging and production](deploys.md#environments)."
   )
 })
 

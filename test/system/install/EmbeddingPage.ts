@@ -83,7 +83,7 @@ const hangs = 600_000
 
 /** Overrides `sleep` for busy machines: it waits for every program to open its socket, then sleeps longer than
  * requested. */
-const patience = `sleep() {
+export const patience = `sleep() {
   if [ -r /proc/net/udp ]; then
     until [ $(grep -c : /proc/net/udp) -ge $(jobs -rp | wc -l) ]; do command sleep 0.2; done
   fi

@@ -45,7 +45,7 @@ export const remedy = (read: (name: string) => string | undefined): string => {
   const disabled = ["user.max_user_namespaces", "kernel.unprivileged_userns_clone"].find((name) => read(name) === "0")
   if (disabled !== undefined) return `user namespaces are disabled; enable them with the sysctl ${disabled}`
   return read("kernel.apparmor_restrict_unprivileged_userns") === "1"
-    ? "AppArmor restricts user namespaces; install the profile from the AppArmor section of docs/operations/isolation.md"
+    ? "AppArmor restricts user namespaces; install the profile from the AppArmor section of docs/reference/security.md"
     : "allow the node to create user, PID and mount namespaces and to mount /proc. Under systemd, run " +
       "`shoal service install` again with --isolation required. In a container, relax its security profile"
 }
