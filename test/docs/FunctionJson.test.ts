@@ -4,6 +4,7 @@ import * as JsonSchema from "effect/JsonSchema"
 import * as Schema from "effect/Schema"
 import * as SchemaRepresentation from "effect/SchemaRepresentation"
 import * as Path from "node:path"
+import * as CommandHelp from "../../src/build/docs/CommandHelp.ts"
 import { files } from "../../src/build/docs/FunctionJsonDocs.ts"
 import { list, read, root } from "../../src/build/docs/Repository.ts"
 import * as FunctionSettings from "../../src/cli/deploy/FunctionSettings.ts"
@@ -33,8 +34,8 @@ describe("the function.json reference and JSON Schema", () => {
     for (const [file, text] of files) assert.strictEqual(read(file), text, `${file}: run \`npm run docs\``)
   })
 
-  it("link every option flag to a field", () => {
-    const help = read("docs/reference/cli.md").split("## shoal deploy\n")[1]?.split("\n## ")[0] ?? ""
+  it("link every option flag to a field", async () => {
+    const help = (await CommandHelp.collect(["deploy"]))[0]?.text ?? ""
     const linked = Array.from(page.matchAll(/\| `--([a-z-]+)` \|/g), ([, flag]) => flag)
     assert.includeMembers(linked, Object.keys({ ...OptionFlags.limits, ...OptionFlags.flags }).map(flagName))
     for (const flag of linked) assert.include(help, `  --${flag} `)

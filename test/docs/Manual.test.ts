@@ -1,6 +1,7 @@
 import { assert, describe, it } from "@effect/vitest"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
+import * as CommandHelp from "../../src/build/docs/CommandHelp.ts"
 import { render } from "../../src/build/docs/Generated.ts"
 import * as LogAdvice from "../../src/build/docs/LogAdvice.ts"
 import * as Metrics from "../../src/build/docs/Metrics.ts"
@@ -92,8 +93,9 @@ describe("the manual", () => {
     ])
   })
 
-  it("shows every command and flag of the grouped help under a heading", () => {
-    const ungrouped = capture(read("docs/reference/cli.md"), /^OTHER \w+\n((?: .*\n)+)/gm)
+  it("shows every command and flag of the grouped help under a heading", async () => {
+    const helps = (await CommandHelp.collect()).map(({ text }) => `${text}\n`).join("\n")
+    const ungrouped = capture(helps, /^OTHER \w+\n((?: .*\n)+)/gm)
       .flatMap((section) => capture(section, /^ {2}([\w-]+)/gm))
     assert.sameMembers([...new Set(ungrouped)], ["--json", "--help"], "add these to src/cli/parser/HelpGroups.ts")
   })
