@@ -1,4 +1,4 @@
-/** Runs the example that docs/library/mailboxes.md shows. */
+/** Runs the example that docs/library/layers.md shows. */
 import { assert, it } from "@effect/vitest"
 import { Effect } from "effect"
 import { counter, next } from "../../examples/layers/counter.ts"

@@ -21,7 +21,7 @@ const file = (name: string, text: string): string => {
   return path
 }
 
-const page = Fs.readFileSync(Path.resolve(import.meta.dirname, "../../../docs/operations/upgrade-drivers.md"), "utf8")
+const page = Fs.readFileSync(Path.resolve(import.meta.dirname, "../../../docs/reference/upgrades.md"), "utf8")
 const [, text = ""] = /^```sh\n(#!.*?nodes\.sh.*?)^```/ms.exec(page) ?? []
 const script = file(
   "nodes.sh",

@@ -1,4 +1,4 @@
-/** Checks the guarantees and times in `docs/library/leader-election.md` against a seeded sequence of faults.
+/** Checks the guarantees and times in `docs/reference/elections.md` against a seeded sequence of faults.
  *
  * Each timed step starts from a calm cluster. The `mixed` step overlaps faults, and checks only what must always hold. */
 import { Effect, Schema } from "effect"

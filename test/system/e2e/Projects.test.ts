@@ -6,7 +6,7 @@ import * as Path from "node:path"
 import { write } from "../../bundler/Project.ts"
 import { adminHeaders, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
-const guide = Fs.readFileSync(Path.join(import.meta.dirname, "../../../docs/functions/projects.md"), "utf8")
+const guide = sectionOf("docs/functions/projects.md", "Deploying from CI").map(({ code }) => code).join("")
 const [onMerge = "", onPullRequest = "", onClose = ""] = Array.from(
   guide.matchAll(/run: npx --no-install shoal (.*)/g),
   ([, line = ""]) => line.replace("${{ github.event.number }}", "7")

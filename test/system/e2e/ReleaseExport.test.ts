@@ -86,7 +86,7 @@ it("runs the guide's example", async () => {
   await site.deploy("guide", {
     "function.json": `{ "sql": ["DB"] }`,
     "migrations/1_settings.sql": "CREATE TABLE settings (name PRIMARY KEY, value)",
-    "index.js": `${blockOf("docs/functions/processes.md", "export const release")}
+    "index.js": `${blockOf("docs/reference/runtimes.md", "export const release")}
       export default async (_, { DB }) => Response.json(await DB.prepare("SELECT * FROM settings").raw())`
   })
   expect(await site.cluster.node("n2").json("/function/guide")).toEqual([["theme", "light"]])

@@ -14,7 +14,7 @@ it.each(["python", "go"] as const)("runs the %s template", async (name) => {
   const cwd = `${site.cluster.folder}/${name}`
   const { setup = "" } = Templates.all[name]
   expect(await site.run("init", cwd, `--template=${name}`)).toContain(setup)
-  expect(read("docs/functions/python-and-go.md")).toContain(setup)
+  expect(read("docs/reference/apps.md")).toContain(setup)
   await promisify(exec)(setup, { cwd })
   expect(await site.attempt(["deploy", cwd, `--domain=${name}.site.test`]))
     .toMatchObject({ code: 0, stderr: expect.not.stringContaining("warning") })

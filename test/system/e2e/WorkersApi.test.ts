@@ -17,7 +17,7 @@ const reported = (value: object) => ({ status: 200, "content-type": "application
 const rejected = reported({ thrown: "TypeError" })
 const redirected = reported({ result: { method: "GET", url: "/echo", body: "" } })
 
-/** Shoal's results for the differences that `docs/reference/cloudflare-details.md` lists. */
+/** Shoal's results for the differences that `docs/reference/cloudflare.md` lists. */
 const differences: Table.Results = {
   "fetch: 302 after POST": redirected,
   "fetch: 303 after PUT": redirected,

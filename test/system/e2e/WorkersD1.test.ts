@@ -27,7 +27,7 @@ const write = (name: string, files: Record<string, string>): string => {
 }
 const call = (path: string): Promise<Results> => site.cluster.node("n1").json(`/function/${path}`)
 
-it("matches D1, apart from the differences that docs/reference/sql-details.md lists", async () => {
+it("matches D1, apart from the differences that docs/reference/sql.md lists", async () => {
   const code = read("calls.js")
   const cwd = write("miniflare", { "miniflare.js": read("miniflare.js") })
   const printed = execFileSync(process.execPath, ["miniflare.js"], { cwd, input: code, encoding: "utf8" })

@@ -7,7 +7,7 @@ import { build } from "rolldown"
 import * as Corpus from "../packages/Corpus.ts"
 import * as Site from "./Site.ts"
 
-/** Shoal's results for the differences that `docs/functions/kv.md` lists. */
+/** Shoal's results for the differences that `docs/reference/kv.md` lists. */
 const differences = {
   "short lifetime": ["undefined", "v"],
   "short cacheTtl": ["undefined", "v"],

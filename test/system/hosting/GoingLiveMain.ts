@@ -11,6 +11,7 @@ import * as Path from "node:path"
 import process from "node:process"
 import { promisify } from "node:util"
 import type { Member, ReleaseStatus } from "../../../src/platform/api/Schemas.ts"
+import * as CodeBlocks from "../../docs/CodeBlocks.ts"
 import { Pebble } from "../../platform/certificates/Pebble.ts"
 import * as Installed from "../../tools/Installed.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
@@ -28,14 +29,8 @@ const write = (name: string, text: string): string => {
   return Path.join(folder, name)
 }
 
-/** Returns the commands in a section of the manual. */
-const commandsOf = (heading: string, page = "going-live.md"): ReadonlyArray<string> => {
-  const text = Fs.readFileSync(Path.join(Installed.root, "docs/operations", page), "utf8")
-  const section = text.split(`\n## ${heading}\n`)[1]?.split("\n## ")[0] ?? ""
-  const blocks = Array.from(section.matchAll(/^```sh\n([^]*?)\n```/gm), ([, block = ""]) => block)
-  assert.notEqual(blocks.length, 0, `${page} has no commands under "${heading}"`)
-  return blocks.flatMap((block) => block.replaceAll("\\\n", "").split("\n"))
-}
+const commandsOf = (heading: string, page = "going-live.md"): ReadonlyArray<string> =>
+  CodeBlocks.commandsOf(`docs/operations/${page}`, heading)
 
 const step = async <A>(name: string, work: () => Promise<A>): Promise<A> => {
   const start = performance.now()

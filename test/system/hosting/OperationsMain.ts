@@ -3,6 +3,7 @@ import * as assert from "node:assert/strict"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import process from "node:process"
+import { commandsOf } from "../../docs/CodeBlocks.ts"
 import * as Installed from "../../tools/Installed.ts"
 import * as PreviousRelease from "../../tools/PreviousRelease.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
@@ -111,12 +112,14 @@ const upgrade = async (): Promise<void> => {
   await create(founders, " --isolation off", unpackOld())
   await healthy()
   assert.match(await shoal("machine add admin@10.0.0.1"), /up to date[^]*run `shoal machine upgrade`/)
+  const [start = "", abort = "", finalize = ""] = commandsOf("docs/operations/upgrading.md", "Upgrade over SSH")
+    .map((command) => command.replace("shoal ", ""))
   await step("upgrade, roll back, and upgrade for good", () =>
     underLoad(founders, async () => {
-      assert.match(await shoal("machine upgrade --release-hold 1s"), /every machine runs Shoal.*\nFor an hour/)
-      await shoal("upgrade abort --follow")
+      assert.match(await shoal(`${start} --release-hold 1s`), /every machine runs Shoal.*\nFor an hour/)
+      await shoal(abort)
       await assertReleases(founders.map(() => PreviousRelease.version))
-      await shoal("machine upgrade --finalize")
+      await shoal(finalize)
       await assertReleases([version, version, version])
     }))
   assert.match(await m2.run("shoal --version"), new RegExp(version))

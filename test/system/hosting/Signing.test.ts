@@ -10,7 +10,7 @@ import * as Server from "../../platform/upgrade/sources/Server.ts"
 import * as Sources from "../../platform/upgrade/sources/Sources.ts"
 import * as Installed from "../../tools/Installed.ts"
 
-const page = Fs.readFileSync(Path.join(Installed.root, "docs/operations/upgrade-drivers.md"), "utf8")
+const page = Fs.readFileSync(Path.join(Installed.root, "docs/reference/upgrades.md"), "utf8")
 const commands = [...page.slice(page.indexOf("## Sign releases")).matchAll(/^```sh\n(.*?)^```/gms)].map(([, text]) =>
   text
 )

@@ -31,7 +31,7 @@ const storedKeys = "empty,large,nul\0key"
 const files = {
   "visits.js": blockOf("README.md", "// visits.js"),
   "reminders.ts": blockOf("docs/functions/effect.md", "Functions.run"),
-  "visit-log.js": blockOf("docs/functions/data.md", "--volume data"),
+  "visit-log.js": blockOf("docs/functions/volumes.md", "// visit-log.js"),
   "store.js": store,
   "job.js": `export default async (request) => {
     console.log("ran " + await request.text() + " on " + process.version)

@@ -106,11 +106,11 @@ const countPackages = async (packed: string): Promise<void> => {
   }
 }
 
-/** Follows a page of the library guide in an empty project. */
+/** Follows a page about the library in an empty project. */
 const followPage = async (packed: string, name: string): Promise<void> => {
-  const project = new Project(Path.join(folder, `page-${name}`))
+  const project = new Project(Path.join(folder, `page-${Path.basename(name)}`))
   await project.install(packed, Path.join(import.meta.dirname, "embedding"))
-  await EmbeddingPage.follow(EmbeddingPage.read(Path.join(root, `docs/library/${name}.md`)), {
+  await EmbeddingPage.follow(EmbeddingPage.read(Path.join(root, `docs/${name}.md`)), {
     folder: project.folder,
     path: [Path.join(project.folder, "node_modules/.bin"), Path.dirname(process.execPath)],
     install: async (command) => {
@@ -134,8 +134,8 @@ const testPackage = async (): Promise<void> => {
   await test("an uncaught error from each entry point leads to its source", () => Sources.checkErrors(folder))
   await test("every declaration leads to its source", async () => Sources.checkDeclarations(installed))
   await test(`a fresh install has at most ${mostPackages} packages`, () => countPackages(tarball))
-  for (const name of values.gate === true ? [] : ["tutorial", "express"]) {
-    await test(`library/${name}.md produces the documented output in an empty project`, () => followPage(tarball, name))
+  for (const name of values.gate === true ? [] : ["library/tutorial", "reference/without-effect"]) {
+    await test(`${name}.md produces the documented output in an empty project`, () => followPage(tarball, name))
   }
   const app = await test("an Express 5 app installs", () => ExpressApp.install(Path.join(folder, "express")))
   if (app === undefined) return

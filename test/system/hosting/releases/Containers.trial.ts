@@ -20,7 +20,7 @@ describe("a cluster in containers that finds a newer release", () => {
     await using machine = await Machine.start(folder)
     await using podman = await Podman.start(folder)
     const images = await Images.build(podman, machine)
-    const nodes = Trial.documented("operations/upgrade-drivers.md", "docker run")
+    const nodes = Trial.documented("reference/upgrades.md", "docker run")
     await images.push("first", /registry\.example\/team\/shoal:\S+/.exec(nodes)?.[0] ?? "")
 
     const engine = ["--root", Path.join(folder, "engine"), "--runroot", "/run/engine", "--runtime", "runc"]

@@ -45,7 +45,7 @@ describe("a cluster on Kubernetes that finds a newer release", () => {
     await waitUntil("its node", async () => (await sh("kubectl get nodes")).includes(" Ready "))
     const key = await Trial.newKey(machine)
     await sh(`kubectl create secret generic shoal --from-literal=key='${key}'`)
-    await sh(Trial.documented("operations/upgrade-drivers.md", "kubectl apply -f examples/kubernetes/releases.yaml"))
+    await sh(Trial.documented("reference/upgrades.md", "kubectl apply -f examples/kubernetes/releases.yaml"))
     await sh(`kubectl set env deployment/shoal ${Trial.quick}`)
     await sh("kubectl rollout status deployment/shoal")
 
