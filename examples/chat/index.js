@@ -8,10 +8,12 @@ async function* events(kv, seen) {
 }
 
 export default async (request, env) => {
+  const { pathname, searchParams } = new URL(request.url)
   if (request.method === "POST") return Response.json(await append(env.CHAT, await request.text()))
-  if (!request.url.endsWith("/events")) return new Response(page, { headers: { "content-type": "text/html" } })
+  if (!pathname.endsWith("/events")) return new Response(page, { headers: { "content-type": "text/html" } })
 
-  const seen = Number(request.headers.get("last-event-id")) || 0
+  // A new EventSource cannot set the header, so the page passes its last ID in the URL.
+  const seen = Number(request.headers.get("last-event-id") ?? searchParams.get("seen")) || 0
   const body = ReadableStream.from(events(env.CHAT, seen)).pipeThrough(new TextEncoderStream())
   return new Response(body, { headers: { "content-type": "text/event-stream" } })
 }

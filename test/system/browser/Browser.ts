@@ -141,12 +141,24 @@ export interface Look {
   readonly still?: boolean
 }
 
+interface Received {
+  readonly status: number
+  readonly url: string
+}
+
+/** An element as a screen reader announces it. */
+export interface Accessible {
+  readonly role: string
+  readonly name: string
+}
+
 export class Page extends Tab {
   readonly #browser: Browser
   readonly #session: string
   readonly target: string
   /** The requested URLs. */
   readonly requests: Array<string> = []
+  readonly responses: Array<Received> = []
 
   constructor(browser: Browser, session: string, target: string) {
     super()
@@ -157,6 +169,14 @@ export class Page extends Tab {
 
   heard(method: string, params: Params): void {
     if (method === "Network.requestWillBeSent") this.requests.push((params["request"] as { readonly url: string }).url)
+    if (method === "Network.responseReceived") {
+      const { status, url } = params["response"] as Received
+      this.responses.push({ status, url })
+    }
+    if (method === "Fetch.requestPaused") {
+      // This fails if the page has already abandoned the request.
+      this.send("Fetch.failRequest", { requestId: params["requestId"], errorReason: "ConnectionReset" }).catch(() => {})
+    }
     if (method === "Runtime.exceptionThrown" || method === "Log.entryAdded" || method === "Runtime.consoleAPICalled") {
       this.said.push(JSON.stringify(params))
     }
@@ -208,6 +228,29 @@ export class Page extends Tab {
       }
       await sleep(pauseMs)
     }
+  }
+
+  /** Fails requests to URLs that match a pattern, in which `*` is a wildcard, until the result is disposed of. At the
+   * `Request` stage, the server gets nothing. At `Response`, it has handled the request. Open streams continue. */
+  async lose(stage: "Request" | "Response", ...patterns: ReadonlyArray<string>): Promise<AsyncDisposable> {
+    await this.send("Fetch.enable", { patterns: patterns.map((urlPattern) => ({ urlPattern, requestStage: stage })) })
+    return { [Symbol.asyncDispose]: async () => void await this.send("Fetch.disable") }
+  }
+
+  /** Returns the role and the name that the browser has computed for the focused element. */
+  async focused(): Promise<Accessible> {
+    const { result } = await this.send("Runtime.evaluate", { expression: "document.activeElement" })
+    const { objectId } = result as { readonly objectId: string }
+    const { nodes } = await this.send("Accessibility.getPartialAXTree", { objectId, fetchRelatives: false })
+    const [node] = nodes as ReadonlyArray<Partial<Record<keyof Accessible, { readonly value: string }>>>
+    return { role: node?.role?.value ?? "", name: node?.name?.value ?? "" }
+  }
+
+  /** Waits for the next response with this status from a URL that contains `part`. */
+  gets(status: number, part: string): Promise<unknown> {
+    const start = this.responses.length
+    const isMatch = (response: Received) => response.status === status && response.url.includes(part)
+    return until(`${part} gets ${status}`, () => Promise.resolve(this.responses.slice(start).some(isMatch)))
   }
 
   async look({ dark = false, height, phone = false, still = false, width }: Look): Promise<void> {

@@ -1,4 +1,4 @@
-/** Two pages of `examples/chat`, on different nodes, get each message once and in order. */
+/** The pages of `examples/chat` get each message once and in order, on any node. */
 import * as Path from "node:path"
 import { setTimeout as sleep } from "node:timers/promises"
 import { expect, it } from "vitest"
@@ -80,4 +80,34 @@ it("stays live through a deploy, a rolling restart and a killed primary", async 
   expect(second).toEqual(first)
   expect(first).toEqual([...new Set(first)].sort((a, b) => Number(a.slice(1)) - Number(b.slice(1))))
   expect(first).toEqual(expect.arrayContaining(acknowledged))
+})
+
+it("resumes after its last message each time the function is stopped and started", async () => {
+  const site = await Site.start(1)
+  await using _ = { [Symbol.asyncDispose]: () => site.cluster.stop() }
+  await using browser = await Browser.start()
+  await site.deploy("chat", chat)
+  const node = site.cluster.node("n1")
+  const page = await browser.page()
+  await page.open(`${node.http}/function/chat`)
+
+  const sent: Array<string> = []
+  const expectDelivered = async (body: string) => {
+    expect((await node.call("/function/chat", { method: "POST", body })).status).toBe(200)
+    sent.push(body)
+    await page.shows(body)
+    expect(await page.texts("li")).toEqual(sent)
+  }
+
+  await expectDelivered("first")
+  for (const text of ["second", "third"]) {
+    await node.json("/system/functions/chat/stop", {})
+    await page.gets(503, "/events")
+    await node.json("/system/functions/chat/start", {})
+    await expectDelivered(text)
+  }
+
+  // After a restart, the browser reconnects by itself, and its header is newer than the ID in its URL.
+  await site.run("restart", "chat")
+  await expectDelivered("fourth")
 })

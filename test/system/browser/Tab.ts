@@ -70,9 +70,22 @@ export abstract class Tab {
     )
   }
 
-  /** Replaces the text of the input with this label. */
+  /** Returns the text of each element that matches. */
+  texts(selector: string): Promise<Array<string>> {
+    return this.run(`[...document.querySelectorAll(${JSON.stringify(selector)})].map((_) => _.textContent.trim())`)
+  }
+
+  /** Replaces the text of the field with this `aria-label` or `<label>`. */
   async fill(label: string, text: string): Promise<void> {
-    await this.#use("", `[aria-label="${label}"]`, "found.focus(); found.select(); return true")
+    const name = JSON.stringify(label)
+    await until(`there is a field “${label}”`, () =>
+      this.run(`(() => {
+        const isNamed = (field) => [field.ariaLabel, field.labels?.[0]?.textContent.trim()].includes(${name})
+        const found = [...document.querySelectorAll("input, textarea")].find(isNamed)
+        found?.focus()
+        found?.select()
+        return found !== undefined
+      })()`))
     await this.type(text)
   }
 }
