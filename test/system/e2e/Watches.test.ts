@@ -72,6 +72,23 @@ it("ends the streams of a canary when its rollout is aborted", async () => {
   await viewer.end
 })
 
+it("ends a stream cleanly when its function is stopped, and serves new ones once it is started", async () => {
+  await site.deploy("paused", chat)
+  await expect.poll(async () => (await post("paused", "first")).status).toBe(200)
+  const viewers = await Promise.all(site.cluster.alive.map((node) => subscribe(node, "paused")))
+  for (const { messages } of viewers) await expect.poll(messages).toEqual(["first"])
+
+  await Promise.all([site.run("stop", "paused"), ...viewers.map(({ end }) => end)])
+
+  await site.run("start", "paused")
+  const viewer = await subscribe(site.cluster.node("n2"), "paused")
+  await expect.poll(viewer.messages).toEqual(["first"])
+  await post("paused", "second")
+  await expect.poll(viewer.messages).toEqual(["first", "second"])
+  viewer.leave.abort()
+  await Promise.allSettled([viewer.end])
+})
+
 it("keeps the watch that a project's function begins before it goes live", async () => {
   const deploy = (version: number) =>
     site.run(

@@ -212,10 +212,10 @@ export class InstancePool<Call extends QueuedCall> extends InstanceSet implement
     return this.minimum === 0 || this.isFinished || this.isStandby ? 0 : this.minimum
   }
 
-  /** Applies the catalog. When a version leaves service, the watches of its instances end, also of those that are starting.
-   * One that starts later is being deployed, or is called by its version. */
+  /** Applies the catalog. When a version leaves service, or its function is stopped, the watches of its instances end,
+   * also of those that are starting. One that starts later is being deployed, or is called by its version. */
   follow(functions: FunctionIndex.FunctionIndex): void {
-    const isInService = FunctionIndex.isInService(functions, this.manifest)
+    const isInService = FunctionIndex.isInService(functions, this.manifest) && !this.isStopped
     this.stage = FunctionIndex.stageOf(functions, this.manifest)
     if (isInService === this.isInService) return
 
