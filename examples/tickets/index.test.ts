@@ -57,6 +57,22 @@ it("keeps the map of seats live", async () => {
   await events?.cancel()
 })
 
+it("keeps a user's orders live", async () => {
+  await using shop = await open()
+  const id = await shop.order([4])
+  const { body } = await shop.fetch("tickets/seats", { headers: { cookie: `user=${ada}` } })
+  const events = body?.pipeThrough(new TextDecoderStream()).getReader()
+  const expectState = async (state: string) => {
+    const expected = `event: orders\ndata: ${JSON.stringify([{ id, seats: [4], state }])}`
+    for (let text = ""; !text.includes(expected);) text += (await events?.read())?.value ?? expect.unreachable(text)
+  }
+
+  await expectState("held")
+  await shop.post("payments", { order: id, payment: "card" })
+  await expectState("paid")
+  await events?.cancel()
+})
+
 it("reminds, expires and refunds over two months", async () => {
   await using shop = await open()
   const [kept, returned, late] = [await shop.order([1]), await shop.order([2]), await shop.order([3])]

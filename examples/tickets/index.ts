@@ -1,12 +1,26 @@
 // A ticket shop. Run it with `WEBHOOK_SECRET=test shoal dev`. It has no sign-in: a user's random ID is their password.
 import { Config, Effect, Layer, Option, Redacted, Schema, Stream } from "effect"
-import { HttpRouter, HttpServerResponse } from "effect/http"
+import { HttpRouter, type HttpServerRequest, HttpServerResponse } from "effect/http"
 import { HttpApi, HttpApiBuilder, HttpApiEndpoint, HttpApiError, HttpApiGroup } from "effect/http-api"
 import { hash } from "node:crypto"
 import { Functions } from "shoal"
 import { Checkout, GiveBack, Refund, signalPaid, workflows } from "./checkout.ts"
 import { page } from "./page.ts"
-import { Cart, Halls, hold, Id, move, newestOrders, Orders, Seats, signUp, State, User, Users } from "./shop.ts"
+import {
+  Cart,
+  Halls,
+  hold,
+  Id,
+  move,
+  newestOrders,
+  Orders,
+  Seats,
+  signUp,
+  State,
+  User,
+  Users,
+  watchOrders
+} from "./shop.ts"
 
 const { Conflict, NotFound, Unauthorized } = HttpApiError
 const Receipt = Schema.Struct({ id: Id, seats: Seats, state: State })
@@ -67,20 +81,26 @@ const api = HttpApiBuilder.group(Api, "shop", (handlers) =>
     .handle("giveBack", ({ payload }) => giveBack(payload))
     .handle("pay", ({ headers, payload }) => pay(headers.secret, payload)))
 
-const events = Halls.watch("main").pipe(
-  Stream.map((taken) => `retry: 250\ndata: ${JSON.stringify(Option.getOrElse(taken, () => []))}\n\n`),
-  Stream.encodeText
+const seatEvents = Stream.map(
+  Halls.watch("main"),
+  (taken) => `retry: 250\ndata: ${JSON.stringify(Option.getOrElse(taken, () => []))}\n\n`
 )
-const seatMap = Effect.map(
-  Effect.context<Functions.Platform>(),
-  (context) => HttpServerResponse.stream(Stream.provideContext(events, context), { contentType: "text/event-stream" })
-)
+const encodeReceipts = Schema.encodeSync(Schema.fromJsonString(Schema.Array(Receipt)))
+const orderEvents = (user: string) =>
+  Stream.map(watchOrders(user), (orders) => `event: orders\ndata: ${encodeReceipts(orders)}\n\n`)
+
+// One stream carries the seat map and the user's orders, because a browser opens only six connections to a host.
+const live = Effect.fnUntraced(function*({ cookies: { user } }: HttpServerRequest.HttpServerRequest) {
+  const events = Schema.is(Id)(user) ? Stream.merge(seatEvents, orderEvents(user)) : seatEvents
+  const body = Stream.provideContext(Stream.encodeText(events), yield* Effect.context<Functions.Platform>())
+  return HttpServerResponse.stream(body, { contentType: "text/event-stream" })
+})
 
 export default Functions.run(
   Layer.mergeAll(
     Functions.layerApi(Api, api),
     HttpRouter.add("GET", "/", HttpServerResponse.html(page)),
-    HttpRouter.add("GET", "/seats", seatMap),
+    HttpRouter.add("GET", "/seats", live),
     workflows
   ).pipe(Layer.provideMerge(Functions.layerWorkflows("FLOWS")))
 )

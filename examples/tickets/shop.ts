@@ -25,9 +25,12 @@ const Owners = table("email/", Id)
 const History = table("history/", Id)
 // One key lists all taken seats, so that a page can watch it.
 export const Halls = table("hall/", Schema.Array(Seat))
+// A watch follows one key, so this one is written with each change to any of a user's orders.
+const LastChanged = table("changed/", Id)
 
 const transaction = <A, E, R>(effect: Effect.Effect<A, E, R>) => KvNamespace.transaction("SHOP", effect)
 const takenSeats = Effect.map(Halls.get("main"), Option.getOrElse((): ReadonlyArray<number> => []))
+const save = (order: Order) => Effect.andThen(Orders.set(order.id, order), LastChanged.set(order.user, order.id))
 
 // Returns false if the address has another user, or the user has another address.
 export const signUp = Effect.fnUntraced(function*({ email, id }: typeof User.Type) {
@@ -49,7 +52,7 @@ export const hold = Effect.fnUntraced(function*(cart: typeof Cart.Type) {
   const isFree = cart.seats.every((seat) => !taken.includes(seat))
   const order: Order = { ...cart, state: isFree ? "held" : "rejected" }
   if (isFree) yield* Halls.set("main", [...taken, ...cart.seats])
-  yield* Orders.set(order.id, order)
+  yield* save(order)
   yield* History.set(`${order.user}/${DateTime.formatIso(yield* DateTime.now)}/${order.id}`, order.id)
   return order
 }, transaction)
@@ -63,7 +66,7 @@ export const move = Effect.fnUntraced(
     if (to.state === "expired" || to.state === "returned") {
       yield* Halls.set("main", (yield* takenSeats).filter((seat) => !order.seats.includes(seat)))
     }
-    yield* Orders.set(id, { ...order, ...to })
+    yield* save({ ...order, ...to })
     return { ...order, ...to }
   },
   transaction
@@ -74,3 +77,5 @@ export const newestOrders = (user: string) =>
     Effect.flatMap((entries) => Orders.getAll(entries.map(([, id]) => id))),
     Effect.map((orders) => orders.flatMap(Option.toArray))
   )
+
+export const watchOrders = (user: string) => Stream.mapEffect(LastChanged.watch(user), () => newestOrders(user))
