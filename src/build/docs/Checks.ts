@@ -58,8 +58,7 @@ export const descriptions: Readonly<Record<CheckName, { readonly fails?: string;
     warns: "A request exceeded its time or memory in the last 15 minutes."
   },
   "kv": {
-    fails:
-      "The [key-value store](store.md) accepts no writes, has conflicts, or has no disk for a copy.",
+    fails: "The [key-value store](store.md) accepts no writes, has conflicts, or has no disk for a copy.",
     warns: "A copy is out of reach or catching up, the store is 90% full, or a damaged file was set aside."
   },
   "latency": { warns: "A function has [become slow](monitoring.md#checks)." },

@@ -358,7 +358,10 @@ const Settings = Schema.Struct({
     undefined,
     { text: "`migrations` or `drizzle`" }
   ),
-  workflows: field(Schema.Record(BindingName, Workflow), "[Workflows](../functions/workflows.md), by the names of their bindings."),
+  workflows: field(
+    Schema.Record(BindingName, Workflow),
+    "[Workflows](../functions/workflows.md), by the names of their bindings."
+  ),
   queues: field(Queues, "[Queues](jobs.md#queues) that the function sends to, or consumes."),
   domains: field(List(Domain), "The function's own [domains](../functions/domains.md).", "domain"),
   ...Direct.fields,

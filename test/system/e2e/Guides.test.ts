@@ -45,7 +45,6 @@ const follow = (name: string, script: string): Promise<string> => {
     HOME: home,
     PATH: [`${prefix}/bin`, Path.dirname(process.execPath), process.env["PATH"]].join(Path.delimiter),
     TARBALL: tarball,
-    FINGERPRINT: Path.join(root, "test/system/guides/FingerprintMain.ts"),
     NO_COLOR: "1",
     no_proxy: "*",
     npm_config_audit: "false",

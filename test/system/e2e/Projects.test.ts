@@ -4,6 +4,7 @@ import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 import { write } from "../../bundler/Project.ts"
+import { sectionOf } from "../../docs/CodeBlocks.ts"
 import { adminHeaders, LocalCluster, shoal, waitUntil } from "./LocalCluster.ts"
 
 const guide = sectionOf("docs/functions/projects.md", "Deploying from CI").map(({ code }) => code).join("")

@@ -9,7 +9,8 @@ export interface Setup {
   readonly edits?: ReadonlyArray<readonly [from: string, to: string]>
 }
 
-const fingerprint = (file: string): string => `"$(fingerprint ${file})"`
+/** The new key until it is used, and then the old one. */
+const unusedKey = `"$(shoal key list --key-file cluster.key | awk '$6 == 0 { print $1 }')"`
 
 const setups: Readonly<Record<string, Setup>> = {
   "getting-started/installation": {
@@ -25,7 +26,7 @@ const setups: Readonly<Record<string, Setup>> = {
     before: "openssl req -x509 -noenc -newkey rsa:2048 -keyout privkey.pem -out fullchain.pem -days 90 " +
       "-subj /CN=shop -addext 'subjectAltName=DNS:*.example.com'"
   },
-  "operations/security": { before: "", edits: [["NEW", fingerprint("new.key")], ["OLD", fingerprint("cluster.key")]] },
+  "operations/security": { before: "", edits: [["NEW", unusedKey], ["OLD", unusedKey]] },
   "operations/monitoring": {
     before: "start_node; deploy_hello hello; deploy_hello shop; answer=http://127.0.0.1:8080/function/hello"
   },

@@ -13,7 +13,9 @@ const fileOf = ({ code, page, source }: Block): string =>
 
 const toCommand = (line: string): string => {
   const [command = "", expected] = line.split(/ +# => /)
-  return `echo ${quote(`$ ${command}`)}\n${expected === undefined ? command : `check ${quote(command)} ${quote(expected)}`}`
+  return `echo ${quote(`$ ${command}`)}\n${
+    expected === undefined ? command : `check ${quote(command)} ${quote(expected)}`
+  }`
 }
 
 const toStep = (block: Block, { edits = [] }: Setup): string => {

@@ -61,8 +61,3 @@ deploy_hello() {
   save "$HOME/$1.js" 'export default () => new Response("OK")'
   shoal deploy "$HOME/$1.js"
 }
-
-# A key's fingerprint, which `shoal key list` shows.
-fingerprint() {
-  node "$FINGERPRINT" "$1"
-}

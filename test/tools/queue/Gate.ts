@@ -26,8 +26,8 @@ export const clusters: ReadonlyArray<string> = [
   "Groups",
   "KvBindings",
   "Sql",
-  // The manual's functions
-  "GuideApps",
+  // The functions in the README and the reference
+  "ReferenceApps",
   // The same workflows on Cloudflare's local engine
   "WorkersWorkflows",
   // Failover

@@ -26,7 +26,14 @@ const end = ({ awaited, content = "other", head = 0, last = Infinity, limits, op
   for (let second = 0; second <= 7200; second++) {
     if (second === head) Lifetime.respond(lifetime, lifetime.steppedAt)
     const bytes = Math.max(0, Math.min(second, last) - head) * 1000
-    const call = { awaited, content, isSubscription: content === "events", node: undefined, isEntry: true, uploadProgress: 0 }
+    const call = {
+      awaited,
+      content,
+      isSubscription: content === "events",
+      node: undefined,
+      isEntry: true,
+      uploadProgress: 0
+    }
     const action = Lifetime.step(
       lifetime,
       { ...call, sentBytes: bytes, downloadProgress: bytes },

@@ -1,12 +1,10 @@
-/** Deploys every function in the README and the manual, as it is printed, from a project that has installed the
- * tarball. Each deploy checks the function's runtime and size. */
+/** Deploys every function in the README and the reference, as it is printed, from a project that has installed the
+ * tarball. Each deploy checks the function's runtime and size. `Guides.test.ts` follows the guides. */
 import { afterAll, beforeAll, expect, it, onTestFinished } from "@effect/vitest"
-import { execFile } from "node:child_process"
 import { createHmac } from "node:crypto"
 import { once } from "node:events"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
-import { promisify } from "node:util"
 import { pages, read, root } from "../../../src/build/docs/Repository.ts"
 import { type Block, blockOf, blocksOf } from "../../docs/CodeBlocks.ts"
 import { LocalPostgres } from "../../platform/jobs/store/LocalPostgres.ts"
@@ -29,27 +27,26 @@ const withFlows: Expected = { runtime: "worker", maxKb: 500 }
 const withEffect: Expected = { runtime: "worker", maxKb: 1800 }
 
 const guide = (name: string, text: string): string => blockOf(`docs/functions/${name}.md`, text)
+const reference = (name: string, text: string): string => blockOf(`docs/reference/${name}.md`, text)
+
+const parse = (text: string) => JSON.parse(text.replace(/^\/\/.*/, ""))
 
 /** The code of every test in this file, and the examples that other files run. */
 const covered = new Set([
   // `Templates.extended.test.ts` has the toolchains for these.
-  guide("python-and-go", "functions_framework"),
-  guide("python-and-go", "package main"),
+  reference("apps", "functions_framework"),
+  reference("apps", "package main"),
   // These are files of `examples/seats`, whose own tests run below.
-  ...["register", "placeOrder", "latestOrders", "sendReceipt"].map((name) =>
-    guide("transactions", `export const ${name}`)
-  ),
+  ...["register", "placeOrder", "latestOrders", "sendReceipt"].map((name) => reference("kv", `export const ${name}`)),
   // `Watches.test.ts` deploys `examples/chat`.
-  guide("watches", "export const append"),
-  guide("watches", "export default"),
+  reference("kv", "export const append"),
+  reference("kv", "async function* events"),
   // `Workflows.test.ts` deploys `examples/orders`.
-  guide("effect-workflows", "export default"),
-  // `Orders.io.test.ts` runs the bundle of `examples/shipping`.
-  guide("workflows", "export default"),
+  reference("workflows", "export default"),
   // `ReleaseExport.test.ts` deploys this one.
-  guide("processes", "export const release"),
+  reference("runtimes", "export const release"),
   // This server embeds a member, and `install/main.ts` runs it.
-  blockOf("docs/library/express.md", "// server.js")
+  blockOf("docs/reference/without-effect.md", "// server.js")
 ])
 
 let site: Site.Site
@@ -102,21 +99,21 @@ const post = async (path: string, body: string): Promise<string> =>
 
 const output = (): string => site.cluster.nodes.map(({ stderr }) => stderr).join("")
 
-/** A guide to functions counts every export, because a route can name any of them. */
+/** A page about functions counts every export, because a route can name any of them. */
 const isFunction = ({ code, language, page }: Block): boolean =>
   !["sh", "text"].includes(language) &&
   (/^\s*export (?:default|(?:const|(?:async )?function) (?:handler|scheduled|GET|POST)\b)/m.test(code) ||
     /\bmodule\.exports\b|^exports\.|\.listen\(|^func main\(|^@\w+\./m.test(code) ||
-    (/^README|\/(?:functions|getting-started)\//.test(page) && /^\s*export /m.test(code)))
+    (/^README|\/(?:handlers|routes|runtimes|kv|sql|jobs|workflows)\.md/.test(page) && /^\s*export /m.test(code)))
 
-it("has a test for every function in the manual", () => {
-  expect(pages.flatMap(blocksOf).filter((block) => isFunction(block) && !covered.has(block.code))).toEqual([])
+it("has a test for every function outside the guides", () => {
+  const others = pages.filter((page) => !/^docs\/(?:getting-started|functions)\//.test(page))
+  expect(others.flatMap(blocksOf).filter((block) => isFunction(block) && !covered.has(block.code))).toEqual([])
 })
 
 const counters = [
   { name: "readme", code: blockOf("README.md", "// visits.js"), flag: "--kv STATS", expected: tiny },
-  { name: "store", code: guide("data", "--kv STATS"), flag: "--kv STATS", expected: tiny },
-  { name: "volume", code: guide("data", "--volume data"), flag: "--volume data", expected: tinyApp }
+  { name: "volume", code: guide("volumes", "// visit-log.js"), flag: "--volume data", expected: tinyApp }
 ]
 
 for (const { code, expected, flag, name } of counters) {
@@ -133,11 +130,15 @@ example("greets by name", { "greet.ts": blockOf("docs/package.md", "// hello.ts"
   expect(await get("greet?name=Ada")).toBe("Hello, Ada!\n")
 })
 
-example("passes the path and the call ID", { "call.ts": guide("writing", "context.callId") }, async ({ deploy }) => {
-  await deploy("shoal deploy call.ts", tiny)
-  const { body, headers } = await site.cluster.node("n1").call("/function/call/a")
-  expect(JSON.parse(body)).toEqual({ path: "/a", callId: headers["x-call-id"] })
-})
+example(
+  "passes the path and the call ID",
+  { "call.ts": reference("handlers", "context.callId") },
+  async ({ deploy }) => {
+    await deploy("shoal deploy call.ts", tiny)
+    const { body, headers } = await site.cluster.node("n1").call("/function/call/a")
+    expect(JSON.parse(body)).toEqual({ path: "/a", callId: headers["x-call-id"] })
+  }
+)
 
 example("serves an Effect HttpApi to its typed client", {
   "reminders.ts": guide("effect", "Functions.run"),
@@ -145,7 +146,7 @@ example("serves an Effect HttpApi to its typed client", {
     import { Functions } from "shoal"
     import { Api } from "./reminders.ts"
     export default () => Effect.runPromise(Effect.scoped(Effect.gen(function*() {
-      ${guide("effect", "Functions.client")}
+      ${reference("effect", "Functions.client")}
       return Response.json(inbox)
     })))`
 }, async ({ deploy }) => {
@@ -173,9 +174,9 @@ const provider = `export default async (request) => {
 
 example("starts a workflow in a transaction, and ends it on a declined payment", {
   "provider.js": provider,
-  "paying/function.json": guide("workflows", `"store": "DB"`),
-  "paying/place.js": guide("workflows", "export const place"),
-  "paying/charge.ts": guide("workflows", "export const charge"),
+  "paying/function.json": reference("workflows", `"store": "DB"`),
+  "paying/place.js": reference("workflows", "export const place"),
+  "paying/charge.ts": reference("workflows", "export const charge"),
   "paying/index.js": `import { WorkflowEntrypoint } from "shoal/workflows"
     import { charge } from "./charge.ts"
     import { place } from "./place.js"
@@ -194,7 +195,7 @@ example("starts a workflow in a transaction, and ends it on a declined payment",
 
 example("ends an Effect workflow on a declined payment", {
   "bank.js": provider,
-  "charge.ts": guide("effect-workflows", "export const charge"),
+  "charge.ts": reference("workflows", "Activity.idempotencyKey"),
   "charging.ts": `import { Effect, Layer, Schema } from "effect"
     import { HttpRouter, HttpServerResponse } from "effect/http"
     import { Workflow } from "effect/workflow"
@@ -214,10 +215,10 @@ example("ends an Effect workflow on a declined payment", {
 
 example("moves a message that keeps failing to its dead-letter queue", {
   "smtp.js": provider,
-  "mail/function.json": guide("queues", `"producers"`).replace(`"retryDelaySeconds": 60`, `"retryDelaySeconds": 0`),
-  "mail/index.ts": guide("queues", "export default")
+  "mail/function.json": reference("jobs", `"producers"`).replace(`"retryDelaySeconds": 60`, `"retryDelaySeconds": 0`),
+  "mail/index.ts": reference("jobs", "MessageBatch")
 }, async ({ deploy, write }) => {
-  write({ "mail/index.ts": guide("queues", "export default").replace("delaySeconds: 30", "delaySeconds: 0") })
+  write({ "mail/index.ts": reference("jobs", "MessageBatch").replace("delaySeconds: 30", "delaySeconds: 0") })
   const mailUrl = "MAIL_URL=http://127.0.0.1:8080/function/smtp"
   await deploy(`shoal deploy smtp.js; shoal deploy mail --env ${mailUrl}`, tiny, withFlows)
   await post("mail", `"hello"`)
@@ -248,27 +249,10 @@ it("passes the tests of the examples and of the project template", async () => {
   for (const name of ["donations", "sessions", "seats"]) {
     Fs.cpSync(Path.join(root, "examples", name), Path.join(project.folder, "tested", name), { recursive: true })
   }
-  site.write(
-    "tested",
-    Object.fromEntries(["visits.js", "visits.test.js"].map((name) => [name, blockOf("README.md", `// ${name}`)]))
-  )
   const script = `cd tested/sessions; echo '{"type":"module"}' >package.json
     npm install --prefer-offline --no-audit --ignore-scripts express@5.3.0 express-session@1.18.2
     cd ..; shoal init shop --template project; shoal types shop --check; node --test --test-reporter=tap`
-  expect(await project.run("sh", ["-ec", script])).toContain("# pass 21")
-})
-
-it("follows the quick start", async () => {
-  const server = site.cluster.node("n1").http
-  const [create, ...steps] = blocksOf("docs/getting-started/quick-start.md").map(({ code }) => code)
-  const script = steps.join("").replace("shoal deploy --preview", "sed -i s/Hello/Hi/ fns/hello/index.ts; $&")
-    .replaceAll("http://127.0.0.1:8080", server)
-  const printed = await project.run("sh", ["-ec", `${create}cd shop; ${script}shoal remove --project shop`], {
-    ...site.env,
-    SHOAL_SERVER: server,
-    no_proxy: "*"
-  })
-  expect(printed.match(/Visit \d|\w+, world!/g)).toEqual(script.match(/(?<=# ).*/g))
+  expect(await project.run("sh", ["-ec", script])).toContain("# pass 20")
 })
 
 example("serves an Effect RpcGroup", {
@@ -279,20 +263,17 @@ example("serves an Effect RpcGroup", {
   expect(await post("rpc", `${JSON.stringify(request)}\n`)).toContain(`{"_tag":"Success","value":3}`)
 })
 
-example("stores a session through a binding and through an import", {
-  "session.js": guide("kv", "export default"),
-  "imported.js": `${guide("kv", "shoal/kv")}export default async () => Response.json(await sessions.increment("n"))`
+example("opens a binding through an import", {
+  "imported.js": `${reference("kv", "shoal/kv")}export default async () => Response.json(await sessions.increment("n"))`
 }, async ({ deploy }) => {
-  await deploy("shoal deploy session.js --kv SESSIONS", tiny)
   await deploy("shoal deploy imported.js --kv SESSIONS", { runtime: "worker", maxKb: 50 })
-  expect(await get("session")).toBe(`{"theme":"dark"}`)
   expect(await get("imported")).toBe("1")
 })
 
 example("follows a feed over a WebSocket", {
   "function.json": read("examples/chat/function.json"),
   "feed.js": read("examples/chat/feed.js"),
-  "index.js": guide("watches", "WebSocketServer"),
+  "index.js": reference("kv", "WebSocketServer"),
   "package.json": JSON.stringify({ type: "module", dependencies: { ws: "8.23.4" } })
 }, async ({ deploy }) => {
   const app: Expected = { runtime: "process", maxKb: 400 }
@@ -316,7 +297,7 @@ example("follows a feed over a WebSocket", {
   for (const { closed } of [first, second]) expect(await closed).toMatchObject([{ code: 1012 }])
 })
 
-example("queries PostgreSQL", { "clock.js": guide("data", "pg.Pool") }, async ({ deploy }) => {
+example("queries PostgreSQL", { "clock.js": reference("sql", "pg.Pool") }, async ({ deploy }) => {
   const postgres = new LocalPostgres()
   onTestFinished(() => postgres.remove())
   await postgres.start()
@@ -335,24 +316,25 @@ example("enqueues a job", {
   await expect.poll(output).toContain("mailed ada")
 })
 
-example("runs a scheduled report", { "report.js": guide("schedules", "// report.js") }, async ({ deploy }) => {
-  await deploy(guide("schedules", "shoal deploy report.js").split("\n")[0] ?? "", tiny)
+example("runs a scheduled report", { "report.js": guide("jobs", "// report.js") }, async ({ deploy }) => {
+  await deploy(guide("jobs", "shoal deploy report.js").split("\n")[0] ?? "", tiny)
   await site.run("schedules", "run", "report")
   await expect.poll(output).toMatch(/sending the report for \d{4}-/)
 })
 
 const handlers = (names: ReadonlyArray<string>): Files =>
-  Object.fromEntries(names.map((name) => [`${name}.js`, guide("routes", `// ${name}.js`)]))
+  Object.fromEntries(names.map((name) => [`${name}.js`, reference("routes", `// ${name}.js`)]))
 
 example("stores a to-do, and then adds static files and a scheduled cleanup", {
-  "function.json": guide("routes", "/todos/:id"),
-  ...handlers(["todos", "cleanup"])
+  "function.json": guide("writing", "/todos/:id"),
+  "todos.js": guide("writing", "// api/todos.js"),
+  ...handlers(["cleanup"])
 }, async ({ deploy, write }) => {
-  await deploy(guide("routes", "Buy milk"), routed)
+  await deploy(guide("writing", "Buy milk").replace("deploy api", "deploy . --name api"), routed)
   expect(await get("api/todos/1")).toBe("Buy milk")
 
-  const config = { ...JSON.parse(guide("routes", "/todos/:id")), ...JSON.parse(guide("routes", `"static"`)) }
-  config.routes.push(JSON.parse(guide("routes", `"schedule"`)))
+  const config = { ...parse(guide("writing", "/todos/:id")), ...JSON.parse(reference("routes", `"static"`)) }
+  config.routes.push(JSON.parse(reference("routes", `"schedule"`)))
   write({ "function.json": JSON.stringify(config), "public/index.html": "To-dos" })
   await deploy("shoal deploy . --name api", { ...routed, runtime: "process" })
   expect(await get("api/")).toBe("To-dos")
@@ -364,7 +346,7 @@ example("stores a to-do, and then adds static files and a scheduled cleanup", {
 const types = ["node", "vercel", "lambda", "netlify"]
 
 example("passes a path parameter to each type of handler", {
-  "function.json": guide("routes", "/node/:name"),
+  "function.json": reference("routes", "/node/:name"),
   ...handlers(types)
 }, async ({ deploy }) => {
   await deploy("shoal deploy . --name types", routed)
@@ -373,17 +355,17 @@ example("passes a path parameter to each type of handler", {
 
 example("deploys to each runtime", {
   "hello.js": `export default () => new Response("Hello")`,
-  "shop/package.json": guide("runtimes", `"scripts"`),
-  "shop/server.js": guide("runtimes", "// server.js"),
+  "shop/package.json": reference("runtimes", `"scripts"`),
+  "shop/server.js": reference("runtimes", "// server.js"),
   "site/index.html": "Hello"
 }, async ({ deploy }) => {
-  await deploy(guide("runtimes", "--runtime process"), tiny, tinyApp, { runtime: "static", maxKb: 5 }, tinyApp)
+  await deploy(reference("runtimes", "--runtime process"), tiny, tinyApp, { runtime: "static", maxKb: 5 }, tinyApp)
   for (const name of ["hello", "shop", "site"]) expect(await get(`${name}/`), name).toBe("Hello")
 })
 
 example("keeps the state of grouped functions apart", {
-  "function.json": guide("groups", `"group"`),
-  "index.js": guide("groups", "let calls")
+  "function.json": reference("groups", `"group"`),
+  "index.js": reference("groups", "let calls")
 }, async ({ deploy }) => {
   await deploy("shoal deploy . --name cart; shoal deploy . --name stock", tiny, tiny)
   expect(await site.run("functions", "cart")).toContain("shop")
@@ -399,9 +381,11 @@ example("counts each signed donation once", {
   await site.attempt(["secret", "set", "WEBHOOK_SECRET"], { input: "right-secret" })
   await deploy("shoal deploy . --domain=donations.site.test", { runtime: "worker", maxKb: 10 })
   const url = `${site.cluster.node("n1").http}/function/donations`
-  const script = blockOf("docs/getting-started/first-app.md", "openssl dgst")
-  const send = async (secret: string) =>
-    (await promisify(execFile)("sh", ["-c", script], { env: { PATH: process.env["PATH"], url, secret } })).stdout.trim()
+  const send = async (secret: string) => {
+    const body = `{"id":"d1","name":"Ada","cents":500}`
+    const headers = { "x-signature": createHmac("sha256", secret).update(body).digest("hex") }
+    return (await (await fetch(url, { method: "POST", headers, body })).text()).trim()
+  }
   expect(await Promise.all(["wrong", "right-secret", "right-secret"].map(send))).toEqual([
     "Invalid signature",
     "Accepted",

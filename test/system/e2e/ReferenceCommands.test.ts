@@ -1,4 +1,4 @@
-/** Runs the commands in the guides to operations, each on one node. `GuideApps.test.ts` deploys the manual's functions. */
+/** Runs commands from the reference, each on one node. `ReferenceApps.test.ts` deploys its functions. */
 import { afterEach, beforeEach, expect, it } from "@effect/vitest"
 import { execFile } from "node:child_process"
 import * as Path from "node:path"
@@ -35,8 +35,8 @@ const flagsOf = (commands: string): ReadonlyArray<string> => /^shoal up (.*)/m.e
 it("lists a function's jobs, and then leaves", async () => {
   await start({ "hello.js": hello })
   await sh("shoal deploy hello.js; shoal invoke hello --async")
-  expect(await sh(blockOf("docs/operations/job-queue.md", "shoal doctor"))).toContain("hello")
-  expect(await sh(blockOf("docs/operations/staying-warm.md", "shoal leave"))).toContain("n1")
+  expect(await sh(blockOf("docs/reference/jobs.md", "shoal doctor"))).toContain("hello")
+  expect(await sh(blockOf("docs/reference/scaling.md", "shoal leave"))).toContain("n1")
   await ended(cluster.node("n1"))
 })
 
@@ -46,8 +46,8 @@ it("starts a node with a key, a release source and an upgrade driver", async () 
   await sh(security.slice(0, security.indexOf("shoal up")))
   const args = [
     security.replaceAll("cluster.key", Path.join(project(), "cluster.key")),
-    blockOf("docs/operations/upgrade-drivers.md", "shoal up --releases /srv/releases\n").replace("/srv", project()),
-    blockOf("docs/operations/upgrade-drivers.md", "shoal up --infrastructure")
+    blockOf("docs/reference/upgrades.md", "shoal up --releases /srv/releases\n").replace("/srv", project()),
+    blockOf("docs/reference/upgrades.md", "shoal up --infrastructure")
   ].flatMap(flagsOf)
   const node = await cluster.add("n1", { args })
   await expect.poll(async () => (await node.call("/readyz")).status).toBe(200)
