@@ -1,21 +1,16 @@
 /** Runs `examples/tickets` on three nodes under buyers who retry, through planned changes and faults. It fails if a seat,
  * an acknowledged order, a payment or a refund is lost or duplicated, or if the shop stops selling. */
 import assert from "node:assert/strict"
-import { execFile, execFileSync } from "node:child_process"
-import * as Fs from "node:fs"
 import * as Http from "node:http"
-import { createRequire } from "node:module"
-import * as Path from "node:path"
-import process from "node:process"
 import { setTimeout as sleep } from "node:timers/promises"
-import { promisify } from "node:util"
 import type { Count } from "../../../src/platform/api/WorkflowSchemas.ts"
 import { waitUntil } from "../../tools/Waiting.ts"
 import * as Fleet from "../fleet/Fleet.ts"
+import * as Disruptions from "./Disruptions.ts"
 import { nodes, range } from "./Engines.ts"
 import * as Store from "./Store.ts"
 
-export const defaults = { steps: "restart,rollback,partition,kill", buyers: 6, seconds: 8 }
+export const defaults = { ...Disruptions.defaults, buyers: 6 }
 
 interface Order {
   readonly id: string
@@ -23,46 +18,15 @@ interface Order {
   readonly state: string
 }
 
-const project = `${Fleet.scratch}/tickets`
 const below = (count: number): number => Math.floor(Math.random() * count)
 const sorted = (seats: ReadonlyArray<number>) => seats.toSorted((a, b) => a - b)
 
-const shoal = (...args: ReadonlyArray<string>) =>
-  promisify(execFile)(process.execPath, [Fleet.cli, ...args], {
-    cwd: project,
-    env: { ...process.env, SHOAL_SERVER: Fleet.urlOf(0), SHOAL_KEY_FILE: `${Fleet.scratch}/key` }
-  })
+const secret = "test"
 
-const deploy = async (): Promise<void> => {
-  Fs.cpSync(new URL("../../../examples/tickets", import.meta.url), project, { recursive: true })
-  Fs.mkdirSync(`${project}/node_modules`)
-  for (const name of ["effect", "shoal"]) {
-    const manifest = createRequire(Fleet.cli).resolve(`${name}/package.json`)
-    Fs.symlinkSync(Path.dirname(manifest), `${project}/node_modules/${name}`)
-  }
-  const secret = shoal("secret", "set", "WEBHOOK_SECRET")
-  secret.child.stdin?.end("test")
-  await secret
-  await shoal("deploy")
-}
-
-let retries = 0
-
-/** Repeats a request through any node until it gets an answer from the app. */
 const send = async (path: string, body?: object, user = ""): Promise<string> => {
-  const headers = { "content-type": "application/json", secret: "test", user }
-  const end = performance.now() + 120_000
-  while (true) {
-    const text = body && JSON.stringify(body)
-    const signal = AbortSignal.timeout(10_000)
-    const reply = await Fleet.request(below(3), `/function/tickets/${path}`, text, headers, undefined, signal)
-    if (reply.status === 200 || reply.status === 204) return reply.body
-
-    const mayPass = reply.status === 0 || reply.status === 429 || reply.status >= 500
-    if (!mayPass || performance.now() > end) throw new Error(`${path} failed: ${Fleet.describe(reply)}`)
-    retries++
-    await sleep(100)
-  }
+  const headers = { "content-type": "application/json", secret, user }
+  const reply = await Disruptions.send(`/function/tickets/${path}`, { body: body && JSON.stringify(body), headers })
+  return reply.body
 }
 
 /** What the buyers have been told. */
@@ -86,57 +50,6 @@ const buy = async (signal: AbortSignal): Promise<void> => {
     expected.orders.set(order.id, order)
     expected.users.set(order.id, user)
     await sleep(500)
-  }
-}
-
-/** Drops the packets of all of a node's sockets, except those of its HTTP port. */
-const cutOff = (node: number): void => {
-  const isOwn = (line: string): boolean => Fleet.pidsOf(node).some((pid) => line.includes(`pid=${pid},`))
-  const sockets = execFileSync("ss", ["-Htuanp"], { encoding: "utf8" }).split("\n").filter(isOwn)
-  const ports = new Set(sockets.flatMap((line) => /127\.0\.0\.1:(\d+)/.exec(line)?.[1] ?? []))
-  ports.delete(new URL(Fleet.urlOf(node)).port)
-
-  for (const port of ports) {
-    for (const match of ["udp --sport", "udp --dport", "tcp --sport", "tcp --dport"]) {
-      execFileSync("iptables", `-A INPUT -p ${match} ${port} -j DROP`.split(" "))
-    }
-  }
-}
-
-const findMaster = async (): Promise<number> => {
-  const members = await Store.inspect<ReadonlyArray<Record<"id" | "role", string>>>(0, "/system/members")
-  return Number(members.find(({ role }) => role === "master")?.id.slice(1))
-}
-
-const rejoin = async (node: number): Promise<void> => {
-  await Store.join(node, (node + 1) % 3)
-  await Store.awaitHolders(nodes)
-}
-
-const steps: Readonly<Record<string, (seconds: number) => Promise<unknown>>> = {
-  restart: () => Fleet.inTurn(nodes, (node) => Fleet.stop(node).then(() => rejoin(node))),
-  rollback: async (seconds) => {
-    Fs.appendFileSync(`${project}/index.ts`, `\nconsole.log("the second version")\n`)
-    await shoal("deploy")
-    await sleep(1000 * seconds)
-    await shoal("rollback", "--project=tickets")
-  },
-  partition: async (seconds) => {
-    const primary = await Store.awaitHolders(nodes)
-    cutOff(primary)
-    await waitUntil(
-      "another primary",
-      () => Store.awaitHolders(nodes.filter((node) => node !== primary)).then(() => true)
-    )
-    await sleep(2000 * seconds)
-    execFileSync("iptables", ["-F", "INPUT"])
-    await Store.awaitHolders(nodes)
-  },
-  kill: async (seconds) => {
-    const master = await findMaster()
-    await Store.kill([master])
-    await sleep(1000 * seconds)
-    await rejoin(master)
   }
 }
 
@@ -179,31 +92,16 @@ const check = async (): Promise<void> => {
     )
     return true
   }, 360_000)
-  console.log(`${orders.length} orders, ${taken.length} seats taken, ${expected.refunds} refunds, ${retries} retries`)
+  console.log(`${orders.length} orders, ${taken.length} seats taken, ${expected.refunds} refunds`)
 }
 
-export const run = async ({ buyers, seconds, ...options }: typeof defaults): Promise<void> => {
-  const plan = options.steps.split(",").map((name) => ({
-    name,
-    step: steps[name] ?? assert.fail(`unknown step ${name}; use ${Object.keys(steps).join(", ")}`)
-  }))
-  for (const node of nodes) await Store.join(node, 0)
-  await deploy()
-
-  const closing = new AbortController()
-  const buying = Promise.all(range(buyers).map(() => buy(closing.signal)))
-  const sell = async (when: string): Promise<void> => {
-    const before = expected.orders.size
-    await Promise.race([buying, sleep(1000 * seconds)])
-    assert.ok(expected.orders.size > before, `no order was completed in the ${seconds} s ${when}`)
-  }
-  await sell("after the deploy")
-  for (const { name, step } of plan) {
-    await Promise.race([buying, step(seconds)])
-    console.log(`after the ${name}: ${expected.orders.size} orders, ${retries} retries`)
-    await sell(`after the ${name}`)
-  }
-  closing.abort()
-  await buying
-  await check()
-}
+export const run = ({ buyers, ...options }: typeof defaults): Promise<void> =>
+  Disruptions.run({
+    name: "tickets",
+    entry: "index.ts",
+    secrets: { WEBHOOK_SECRET: secret },
+    install: (project) => Disruptions.linkPackages(project, ["effect", "shoal"]),
+    load: (signal) => Promise.all(range(buyers).map(() => buy(signal))),
+    progress: () => expected.orders.size,
+    check
+  }, options)
