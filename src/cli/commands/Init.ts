@@ -144,9 +144,11 @@ const fromTemplate = (directory: string, template: Templates.Template, kept: Pre
   }
 }
 
-/** Returns the directory of the package that the CLI runs from. */
-const packageOf = (entry: string): string =>
-  Packages.projectOf(dirname(existsSync(entry) ? realpathSync(entry) : entry))
+/** Returns the directory of the package that the CLI runs from. Its `dist` has a manifest too, but no examples. */
+const packageOf = (entry: string): string => {
+  const nearest = Packages.projectOf(dirname(existsSync(entry) ? realpathSync(entry) : entry))
+  return basename(nearest) === "dist" && Packages.isInShoal(dirname(nearest)) ? dirname(nearest) : nearest
+}
 
 /** Returns the command that adds the running release of Shoal to a project, and runs its tests. */
 const installCommand = (root: string): string => {

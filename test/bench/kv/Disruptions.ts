@@ -1,4 +1,4 @@
-/** Runs an example project under load on three isolated nodes, through a rolling restart, a rollback, a partition and a
+/** Runs an example under load on three isolated nodes, through a rolling restart, a rollback, a partition and a
  * killed master. The example must make progress after each step, and pass its own check at the end. */
 import assert from "node:assert/strict"
 import { execFile, execFileSync } from "node:child_process"
@@ -20,7 +20,7 @@ import * as Store from "./Store.ts"
 export const defaults = { steps: "restart,rollback,partition,kill", seconds: 8 }
 
 export interface Example {
-  /** Its directory in `examples`, and the name in its `shoal.json`. */
+  /** Its directory in `examples`, and its name on the cluster. */
   readonly name: string
   /** The source file that gets one more line in the second version, relative to the project. */
   readonly entry: string
@@ -124,7 +124,7 @@ const steps: Readonly<Record<string, (seconds: number, example: Example) => Prom
     Fs.appendFileSync(`${project}/${entry}`, `\nconsole.log("the second version")\n`)
     await shoal("deploy")
     await sleep(1000 * seconds)
-    await shoal("rollback", `--project=${name}`)
+    await shoal("rollback", Fs.existsSync(`${project}/shoal.json`) ? `--project=${name}` : name)
   },
   partition: async (seconds) => {
     const primary = await Store.awaitHolders(nodes)

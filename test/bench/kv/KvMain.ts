@@ -12,6 +12,7 @@ import * as Cost from "./Cost.ts"
 import * as Crashes from "./Crashes.ts"
 import * as Faults from "./Faults.ts"
 import * as Jobs from "./Jobs.ts"
+import * as Notes from "./Notes.ts"
 import * as Overload from "./Overload.ts"
 import * as Recovery from "./Recovery.ts"
 import * as Restart from "./Restart.ts"
@@ -69,6 +70,7 @@ const parts = new Map([
   ["steps", () => Steps.run(parse(Steps.defaults))],
   ["crashes", () => Crashes.run(parse(Crashes.defaults))],
   ["jobs", () => Jobs.run(parse(Jobs.defaults))],
+  ["notes", () => Notes.run(parse(Notes.defaults))],
   ["tickets", () => Tickets.run(parse(Tickets.defaults))],
   ["faults", () => Faults.run(parse(Faults.defaults))],
   ["changes", () => Changes.run(parse(Changes.defaults))]

@@ -5,6 +5,7 @@ here=$(cd "$(dirname "$0")" && pwd)
 
 if [[ "${1:-cost}" == cost && "$*" != *baselines=0* ]]; then . "$here/baselines.sh"; fi
 if [[ "${1:-steps}" =~ ^(steps|commits|sql)$ ]]; then . "$here/durable.sh"; fi
+if [[ "${1:-notes}" == notes ]]; then "$node" "$here/../../system/guides/NotesApp.ts" || exit 2; fi
 
 SHOAL_TEST_INSTALLATION=$("$node" -e 'import(process.argv[1]).then(({ get }) => console.log(get().prefix))' "$here/../../tools/Installed.ts") || exit 2
 export SHOAL_TEST_INSTALLATION

@@ -40,8 +40,9 @@ const follow = (name: string, script: string): Promise<string> => {
   Fs.writeFileSync(Path.join(project.folder, "package.json"), `{ "type": "module" }`)
 
   const alone = ["--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"]
-  const whole = [read("test/system/guides/prelude.sh"), patience, script].join("\n")
-  return project.run("unshare", [...alone, "bash", "-c", whole], {
+  const file = Path.join(home, "guide.sh")
+  Fs.writeFileSync(file, [read("test/system/guides/prelude.sh"), patience, script].join("\n"))
+  return project.run("unshare", [...alone, "bash", file], {
     HOME: home,
     PATH: [`${prefix}/bin`, Path.dirname(process.execPath), process.env["PATH"]].join(Path.delimiter),
     TARBALL: tarball,

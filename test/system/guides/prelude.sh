@@ -2,7 +2,7 @@
 set -eo pipefail
 exec </dev/null 2>&1
 ip link set lo up
-trap 'code=$?; [ $code = 0 ] || tail -n 20 "$HOME"/server-*.log 2>/dev/null; exit $code' EXIT
+trap 'code=$?; [ $code = 0 ] || tail -n 5 "$HOME"/server-*.log 2>/dev/null; exit $code' EXIT
 
 # What the reader types at a prompt.
 answer=a-test-value

@@ -113,11 +113,19 @@ const deploy = async (group: ReadonlyArray<Program>, server: string, entry?: str
   return rest.length === group.length ? stderr : stderr + await deploy(rest, server, entry)
 }
 
-const record = async (release: "previous" | "current"): Promise<Recording> => {
+type Release = "previous" | "current"
+
+/** A database outside a volume must now be declared `disposable`, which the previous release does not know. */
+const writeSettings = (release: Release): void => {
   for (const program of programs) {
-    const settings = { ...program.settings, domains: [`${program.name}.test`] }
+    const unknown = release === "previous" ? { disposable: undefined } : {}
+    const settings = { ...program.settings, ...unknown, domains: [`${program.name}.test`] }
     Fs.writeFileSync(Path.join(directoryOf(program), "function.json"), JSON.stringify(settings))
   }
+}
+
+const record = async (release: Release): Promise<Recording> => {
+  writeSettings(release)
   const entry = release === "current" ? undefined : Builds.recorded()
   // Workers write to the node's working directory.
   const cwd = Fs.mkdtempSync(Path.join(root, "node-"))
@@ -180,7 +188,9 @@ it("differs from the previous release in no program's responses", async () => {
 it("differs from the previous release in no program's runtime, size or files", async () => {
   await (current ??= record("current"))
   const args = ["deploy", ...programs.map(directoryOf), "--dry-run", "--json"]
+  writeSettings("previous")
   const before = Plans.parse((await shoal(args, { entry: Builds.recorded() })).stdout)
   assert.lengthOf(before, programs.length)
+  writeSettings("current")
   assert.deepStrictEqual(Plans.compare(before, Plans.parse((await shoal(args)).stdout)), [])
 })

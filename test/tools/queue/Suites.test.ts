@@ -49,7 +49,8 @@ describe("CI levels", () => {
   it("run the examples' tests, through the files that import them", () => {
     const importers = files.filter((file) => file.startsWith("test/examples/"))
       .map((file) => Fs.readFileSync(Path.join(root, file), "utf8")).join("")
-    const examples = Fs.globSync("examples/**/*.test.ts", { cwd: root, exclude: ["**/node_modules"] })
+    // The notes app has packages of its own. `Guides.test.ts` installs them, and runs its `npm test`.
+    const examples = Fs.globSync("examples/**/*.test.ts", { cwd: root, exclude: ["**/node_modules", "examples/notes"] })
     assert.isNotEmpty(examples)
     assert.deepStrictEqual(examples.filter((file) => !importers.includes(`import "../../${file}"`)), [])
   })

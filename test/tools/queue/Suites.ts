@@ -248,6 +248,7 @@ const slowest = [
   project("apps", { ...extended, ...needing("chromium"), isIndivisible: true }),
   script("install-extended", ["test/system/install/main.ts", "--extended"], extended),
   script("tickets", ["test/bench/main.ts", "kv", "tickets"], { ...extended, ...needing("ip", "iptables") }),
+  script("notes", ["test/bench/main.ts", "kv", "notes"], { ...extended, ...needing("ip", "iptables") }),
   sim("lifecycle-real", "lifecycle --real", extended),
 
   // Every node stores every function, so one process cannot have both the most nodes and the most functions.

@@ -22,6 +22,7 @@ const notes = (name: string): Program => ({
       db.exec("create table if not exists notes (text); insert into notes values ('${name}')")
       export default () => Response.json(db.prepare("select distinct text from notes").all())`
   },
+  settings: { disposable: ["notes.db"] },
   expected: `[{"text":"${name}"}]`
 })
 
@@ -188,6 +189,7 @@ const files: ReadonlyArray<Program> = [
       using db = new DatabaseSync(Path.join(directory, "towns.db"))
       db.exec("create table towns (name); insert into towns values ('Tromsø')")
     },
+    settings: { disposable: ["towns.db"] },
     expected: "Tromsø"
   },
   notes("first"),
