@@ -206,10 +206,8 @@ example("ends an Effect workflow on a declined payment", {
     const pay = Pay.toLayer(() => charge(process.env.SHOAL_SERVER + "/function/bank"))
     export default Functions.run(Layer.merge(pay, route).pipe(Layer.provideMerge(Functions.layerWorkflows("FLOWS"))))`
 }, async ({ deploy }) => {
-  // The project's Effect is older than workflows need.
-  const links = `mkdir node_modules; ln -s ${root}/node_modules/effect node_modules/; ln -s ${root} node_modules/shoal`
   const expected = { runtime: "worker", maxKb: 2500 } as const
-  await deploy(`${links}; shoal deploy bank.js; shoal deploy charging.ts --kv FLOWS`, tiny, expected)
+  await deploy("shoal deploy bank.js; shoal deploy charging.ts --kv FLOWS", tiny, expected)
   expect(await get("charging")).toBe("declined")
 })
 

@@ -37,9 +37,9 @@ serve() {
   server=$!
   until grep -q '"event":"ready"' "$log"; do
     kill -0 "$server"
-    if grep '"event":"broken"' "$log"; then return 1; fi
     command sleep 0.2
   done
+  ! grep '"event":"broken"' "$log"
 }
 
 shoal() {
