@@ -35,9 +35,12 @@ const brokenLinks = (page: string, text: string): ReadonlyArray<string> =>
     return !exists(target) || (anchor !== undefined && !anchors(target).includes(anchor))
   })
 
+/** The guide to the notes app names that app's files. */
+const baseOf = (page: string): string => page === "docs/getting-started/whole-app.md" ? "examples/notes" : "."
+
 const brokenReferences = (page: string, text: string): ReadonlyArray<string> => [
   ...brokenLinks(page, text),
-  ...capture(text, /`((?:src|test|examples)\/[\w./-]+)`/g).filter((path) => !exists(path))
+  ...capture(text, /`((?:src|test|examples)\/[\w./-]+)`/g).filter((path) => !exists(`${baseOf(page)}/${path}`))
 ]
 
 const unpackagedLinks = (page: string, text: string): ReadonlyArray<string> =>

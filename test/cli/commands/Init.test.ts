@@ -16,6 +16,23 @@ const run = (directory: string) => {
 }
 
 describe("shoal init", () => {
+  it.effect("creates the notes app under its directory's name, with a secret of its own that Git ignores", () =>
+    Effect.gen(function*() {
+      const entry = Path.resolve(import.meta.dirname, "../../../src/cli/shoal.js")
+      const session = { ...Sessions.make().session, entry }
+      for (const name of ["diary", "journal"]) {
+        const flags = { directory: Path.join(root, name), template: "notes", json: false }
+        yield* Effect.provideService(init(flags), Session, session)
+      }
+
+      const read = (file: string) => Fs.readFileSync(Path.join(root, file), "utf8")
+      assert.deepInclude(JSON.parse(read("diary/function.json")), { name: "diary", sql: ["DB"] })
+      assert.include(read("diary/drizzle/meta/_journal.json"), "0001_search")
+      assert.match(read("diary/.env.local"), /^BETTER_AUTH_SECRET=[\da-f]{64}\n$/)
+      assert.notStrictEqual(read("diary/.env.local"), read("journal/.env.local"))
+      assert.include(read("diary/.gitignore"), ".env.local")
+    }))
+
   it.effect("creates a working handler with a valid name", () =>
     Effect.gen(function*() {
       const directory = Path.join(root, "My App!")

@@ -52,6 +52,7 @@ const signUp = async (email = `${crypto.randomUUID()}@example.com`): Promise<Pag
   await page.send("Network.setExtraHTTPHeaders", { headers: { "x-forwarded-for": `192.0.2.${++users}` } })
   await submit(page, "Sign up", email)
   await page.shows("Sign out")
+  expect(await page.text()).not.toContain("Password")
   return page
 }
 
