@@ -52,8 +52,12 @@ export const isLambda = (source: string): boolean =>
   takesEvent(source) && lambdaResult.test(source) && !createsResponse.test(source) &&
   (!fetchUse.test(source) || lambdaUse.test(source))
 
-/** Returns whether a listener relies on the helpers that Vercel adds to its response. */
+/** Returns whether a listener relies on the helpers that Vercel adds to its response: it calls one that it does
+ * not assign itself. */
 export const usesVercelHelpers = (source: string): boolean => {
   const [head = "", , response = ""] = parameters.exec(source) ?? []
-  return usesIn(source.slice(head.length))(response, /\s*\.(?:status|json|send|redirect)\(/)
+  const uses = usesIn(source.slice(head.length))
+  const isCalled = (helper: string): boolean => uses(response, new RegExp(`\\s*\\.${helper}\\(`))
+  const isAssigned = (helper: string): boolean => uses(response, new RegExp(`\\.${helper}\\s*(?:\\|\\||\\?\\?)?=(?!=)`))
+  return ["status", "json", "send", "redirect"].some((helper) => isCalled(helper) && !isAssigned(helper))
 }

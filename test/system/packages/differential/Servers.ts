@@ -215,6 +215,8 @@ const frameworks: ReadonlyArray<Program> = [
         .listen(FIXED_PORT, "127.0.0.1")`
     },
     packages: ["express"],
+    // The test's node runs as under `shoal dev`, which sets no default.
+    settings: { env: { NODE_ENV: "production" } },
     expected: "<pre>Internal Server Error</pre>"
   },
   {
