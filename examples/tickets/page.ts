@@ -60,14 +60,19 @@ export const page = `<!doctype html>
   const chosen = new Set()
   let taken = []
   let cart = { id: crypto.randomUUID(), user, seats: [] }
+  let isSent = false
 
   const choose = (seat) => {
     if (taken.includes(seat)) return
     if (!chosen.delete(seat)) chosen.add(seat)
     cart = { id: answered.has(cart.id) ? crypto.randomUUID() : cart.id, user, seats: [...chosen] }
+    isSent = false
     drawSeats()
   }
   find("#order").onclick = async () => {
+    // A seat may have been taken since it was chosen. A repeat sends the same seats again.
+    if (!isSent) cart.seats = [...chosen]
+    isSent = true
     const order = await post("/orders", cart, { 400: "Choose 1 to 8 seats.", 404: "Sign up first." })
     if (!order) return
     answered.add(order.id)

@@ -21,6 +21,7 @@ CREATE TABLE `notes` (
 	`id` text NOT NULL,
 	`userId` text NOT NULL,
 	`text` text NOT NULL,
+	`searchText` text NOT NULL,
 	`trashedAt` integer,
 	FOREIGN KEY (`userId`) REFERENCES `user`(`id`) ON UPDATE no action ON DELETE cascade
 );

@@ -15,12 +15,16 @@ export { Reminder } from "./reminder.ts"
 const auth = betterAuth({ database: drizzleAdapter(db, { provider: "sqlite" }), emailAndPassword: { enabled: true } })
 const app = new Hono<{ Bindings: Env; Variables: { userId: string } }>()
 
+const search = zValidator("query", z.object({ q: z.string().max(200).default("") }))
 const noteId = zValidator("param", z.object({ id: z.uuid() }))
 const noteBody = zValidator(
   "json",
-  z.object({ text: z.string().min(1).max(10_000), isTrashed: z.boolean().optional() })
+  z.object({ text: z.string().trim().min(1).max(10_000), isTrashed: z.boolean().optional() })
 )
 const reminderBody = zValidator("json", z.object({ at: z.iso.datetime().transform(Date.parse) }))
+
+// A search ignores case and accents, which SQLite does not do by itself.
+const fold = (text: string) => text.normalize("NFKD").replace(/[\u0300-\u036f]/g, "").toLowerCase()
 
 app.get("/", (c) => c.html(page))
 app.all("/api/auth/*", (c) => auth.handler(c.req.raw))
@@ -32,18 +36,17 @@ app.use("/api/*", async (c, next) => {
   return next()
 })
 
-// Lists the user's newest notes, or those with words that start with the words of `q`.
-app.get("/api/notes", async (c) => {
-  const terms = c.req.query("q")?.match(/[\p{L}\p{M}\p{N}]+/gu)?.map((word) => `"${word}"*`).join(" ")
-  const matches = terms ? sql`${notes.number} IN (SELECT rowid FROM search WHERE search MATCH ${terms})` : undefined
-  const where = and(eq(notes.userId, c.var.userId), matches)
+// Lists the user's newest notes, or those that contain every word of `q`.
+app.get("/api/notes", search, async (c) => {
+  const words = fold(c.req.valid("query").q).match(/\S+/g) ?? []
+  const where = and(eq(notes.userId, c.var.userId), ...words.map((word) => sql`instr(${notes.searchText}, ${word})`))
   return c.json(await db.select().from(notes).where(where).orderBy(desc(notes.number)).limit(100))
 })
 
 // The page chooses a note's ID, so it can safely repeat a request that got no answer.
 app.put("/api/notes/:id", noteId, noteBody, async (c) => {
   const { isTrashed, text } = c.req.valid("json")
-  const set = { text, trashedAt: isTrashed ? new Date() : null }
+  const set = { text, searchText: fold(text), trashedAt: isTrashed ? new Date() : null }
   const [note] = await db.insert(notes).values({ ...set, id: c.req.valid("param").id, userId: c.var.userId })
     .onConflictDoUpdate({ target: notes.id, set, setWhere: eq(notes.userId, c.var.userId) }).returning()
   if (note === undefined) return c.notFound()
@@ -64,7 +67,10 @@ app.post("/api/notes/:id/reminders", noteId, reminderBody, async (c) => {
 // Tells the page to load its list again whenever the user's notes change, on any node.
 app.get("/api/changes", (c) =>
   streamSSE(c, async (stream) => {
-    for await (const count of c.env.CHANGES.watch(c.var.userId)) await stream.writeSSE({ data: count ?? "0" })
+    for await (const count of c.env.CHANGES.watch(c.var.userId)) {
+      if (await auth.api.getSession({ headers: c.req.raw.headers }) === null) return
+      await stream.writeSSE({ data: count ?? "0" })
+    }
   }))
 
 export default app

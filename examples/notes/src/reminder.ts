@@ -8,8 +8,8 @@ export class Reminder extends WorkflowEntrypoint<Env> {
   async run({ instanceId, payload }: WorkflowEvent<{ id: string; at: number }>, step: WorkflowStep) {
     await step.sleepUntil("due", payload.at)
 
-    // A step that throws is retried, so the mail service gets a key by which to ignore a repeat.
-    await step.do("send", async () => {
+    // The delay doubles each time, so the attempts span two days. The key lets the mail service ignore a repeat.
+    await step.do("send", { retries: { limit: 14, delay: "10 seconds" } }, async () => {
       const [mail] = await db.select({ to: user.email, text: notes.text }).from(notes)
         .innerJoin(user, eq(user.id, notes.userId)).where(and(eq(notes.id, payload.id), isNull(notes.trashedAt)))
       if (mail === undefined) return

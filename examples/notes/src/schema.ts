@@ -10,6 +10,7 @@ export const notes = sqliteTable("notes", {
   id: text().notNull().unique(),
   userId: userId(),
   text: text().notNull(),
+  searchText: text().notNull(),
   trashedAt: time()
 }, (table) => [index("notes_user").on(table.userId)])
 

@@ -50,9 +50,11 @@ await test("finds a note by its current words", async (t) => {
   const note = `/notes/${crypto.randomUUID()}`
   await ada.call("PUT", note, { text: "Buy milk" })
   await ada.call("PUT", note, { text: "Buy crème fraîche" })
+  await ada.call("PUT", `/notes/${crypto.randomUUID()}`, { text: "東京で牛乳を買う" })
 
-  assert.deepEqual(await ada.list(`"CREME fra`), ["Buy crème fraîche"])
-  assert.deepEqual(await ada.list("milk"), [])
+  assert.deepEqual(await ada.list("fra CREME"), ["Buy crème fraîche"])
+  assert.deepEqual(await ada.list("牛乳"), ["東京で牛乳を買う"])
+  assert.deepEqual([await ada.list("milk"), await ada.list("%")], [[], []])
 })
 
 await test("tells an open page about a change", async (t) => {
@@ -65,11 +67,13 @@ await test("tells an open page about a change", async (t) => {
   await events?.cancel()
 })
 
-await test("sends a reminder once, although the mail service fails twice", async (t) => {
+await test("sends a reminder once, although the mail service is down for a day", async (t) => {
   const mails: Array<unknown> = []
+  let isDown = false
   const { functions, signUp } = await start(t, async (request) => {
+    if (isDown) return new Response(null, { status: 503 })
     mails.push(await request.json())
-    return new Response(null, { status: mails.length <= 2 ? 503 : 204 })
+    return new Response(null, { status: 204 })
   })
   const ada = await signUp("ada@example.com")
   const note = `/notes/${crypto.randomUUID()}`
@@ -79,8 +83,12 @@ await test("sends a reminder once, although the mail service fails twice", async
 
   await functions.advance("23 hours")
   assert.deepEqual(mails, [])
+
+  isDown = true
   await functions.advance("1 day")
-  assert.deepEqual(mails, Array(3).fill({ to: "ada@example.com", text: "Buy milk" }))
+  isDown = false
+  await functions.advance("2 days")
+  assert.deepEqual(mails, [{ to: "ada@example.com", text: "Buy milk" }])
 })
 
 await test("empties the trash after 30 days", async (t) => {

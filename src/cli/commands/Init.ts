@@ -4,7 +4,7 @@ import * as Effect from "effect/Effect"
 import * as Formatter from "effect/Formatter"
 import * as Schema from "effect/Schema"
 import { existsSync, globSync, realpathSync } from "node:fs"
-import { mkdir, readdir, realpath, writeFile } from "node:fs/promises"
+import { appendFile, mkdir, readdir, readFile, realpath, writeFile } from "node:fs/promises"
 import { basename, dirname, join, resolve } from "node:path"
 import { BundleError } from "../../bundler/Diagnostic.ts"
 import * as Entry from "../../bundler/Entry.ts"
@@ -143,6 +143,17 @@ const fromTemplate = (directory: string, template: Templates.Template, kept: Pre
     contents: { "shoal.json": `${Formatter.formatJson(declaration, { space: 2 })}\n`, ...files }
   }
 }
+
+/** Adds a template's rules to a repository's `.gitignore`, because one of its files may hold a secret. */
+const extendIgnored = Effect.fnUntraced(function*(directory: string, rules: string) {
+  const file = join(directory, ".gitignore")
+  const existing = (yield* attempt(directory, () => readFile(file, "utf8"))).split(/\r?\n/)
+  const missing = rules.split("\n").filter((rule) => rule !== "" && !existing.includes(rule))
+  if (missing.length === 0) return
+
+  yield* attempt(directory, () => appendFile(file, `${existing.at(-1) === "" ? "" : "\n"}${missing.join("\n")}\n`))
+  yield* DeployReport.warn(`added ${missing.join(", ")} to ${file}`)
+})
 
 /** Returns the directory of the package that the CLI runs from. Its `dist` has a manifest too, but no examples. */
 const packageOf = (entry: string): string => {
@@ -306,7 +317,7 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
   yield* attempt(directory, () => mkdir(directory, { recursive: true }))
   const names = yield* attempt(directory, () => readdir(directory))
   const settingsFiles = template?.member !== undefined ? ["shoal.json"] : flags.force ? [] : ["function.json"]
-  const taken = [...settingsFiles, ...Object.keys(template?.files ?? {})].find((file) =>
+  const taken = [...Object.keys(template?.files ?? {}), ...settingsFiles].find((file) =>
     file !== ".gitignore" && (names.includes(file) || existsSync(join(directory, file)))
   )
   if (taken !== undefined) return yield* exists(directory, taken)
@@ -327,6 +338,7 @@ export const init = Effect.fn("Init.init")(function*(flags: Flags) {
     ? yield* detect(directory, names, { ...flags, from, kept, plain, wasWorkerd: "workerd" in previous })
     : fromTemplate(directory, template, kept)
   if (warning !== undefined) yield* DeployReport.warn(warning)
+  if (names.includes(".gitignore")) yield* extendIgnored(directory, template?.files[".gitignore"] ?? "")
   for (const [file, text] of Object.entries(contents)) {
     yield* attempt(directory, () => mkdir(dirname(join(directory, file)), { recursive: true }))
     if (replaces && file === "function.json") {

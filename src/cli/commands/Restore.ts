@@ -155,7 +155,7 @@ const conclude = Effect.fnUntraced(function*(
       reason: "conflict",
       message: `did not restore ${BackupFile.list(conflicts)}: already deployed with a different version`,
       remedy: "Pass --overwrite to switch to the version in the backup." +
-        (volumes.some(({ outcome }) => outcome === "skipped for the conflict")
+        ([...volumes, ...namespaces].some(({ outcome }) => outcome === "skipped for the conflict")
           ? " To restore only the data, pass --keep-code."
           : ""),
       answer: result

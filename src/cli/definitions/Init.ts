@@ -7,7 +7,7 @@ export const init = Command.make("init", {
   template: text({
     flag: "template",
     metavar: "NAME",
-    description: "Create a starter function (typescript, effect, python or go), a project, or the app notes",
+    description: "Create a starter function (typescript, effect, python or go), a project, or the notes app",
     default: "typescript, if the directory has no project"
   }),
   from: text({

@@ -16,7 +16,7 @@ export const read = (root: string): { readonly files: Record<string, string>; re
   const files = {
     ...Object.fromEntries(sources.map((file) => [file, readText(file)])),
     ".env.local": `BETTER_AUTH_SECRET=${randomBytes(32).toString("hex")}\n`,
-    ".gitignore": "node_modules\n.env.local\n"
+    ".gitignore": "node_modules\n.env.local\n.shoal\n"
   }
   return { files, fields }
 }

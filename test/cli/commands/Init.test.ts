@@ -20,6 +20,8 @@ describe("shoal init", () => {
     Effect.gen(function*() {
       const entry = Path.resolve(import.meta.dirname, "../../../src/cli/shoal.js")
       const session = { ...Sessions.make().session, entry }
+      Fs.mkdirSync(Path.join(root, "journal"))
+      Fs.writeFileSync(Path.join(root, "journal/.gitignore"), "node_modules\r\ndist")
       for (const name of ["diary", "journal"]) {
         const flags = { directory: Path.join(root, name), template: "notes", json: false }
         yield* Effect.provideService(init(flags), Session, session)
@@ -27,10 +29,11 @@ describe("shoal init", () => {
 
       const read = (file: string) => Fs.readFileSync(Path.join(root, file), "utf8")
       assert.deepInclude(JSON.parse(read("diary/function.json")), { name: "diary", sql: ["DB"] })
-      assert.include(read("diary/drizzle/meta/_journal.json"), "0001_search")
+      assert.include(read("diary/drizzle/meta/_journal.json"), "0000_tables")
       assert.match(read("diary/.env.local"), /^BETTER_AUTH_SECRET=[\da-f]{64}\n$/)
       assert.notStrictEqual(read("diary/.env.local"), read("journal/.env.local"))
       assert.include(read("diary/.gitignore"), ".env.local")
+      assert.strictEqual(read("journal/.gitignore"), "node_modules\r\ndist\n.env.local\n.shoal\n")
     }))
 
   it.effect("creates a working handler with a valid name", () =>

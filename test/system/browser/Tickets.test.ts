@@ -120,6 +120,16 @@ it("says that an order was rejected, and takes the next one", async () => {
   expect(await listStored(page)).toEqual([held(113), { ...held(111, 112), state: "rejected" }])
 })
 
+it("leaves out a chosen seat that someone else has taken meanwhile", async () => {
+  const page = await signUp(await visit())
+  await choose(page, 191, 192)
+  await sellToRival(192)
+  await expect.poll(() => listTaken(page)).toContain(192)
+
+  await order(page)
+  await expectStatus(page, "You ordered seats 191.")
+})
+
 it("does not confirm an order that was never sent", async () => {
   const page = await signUp(await visit())
   await order(page, 121)

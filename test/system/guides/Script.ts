@@ -22,7 +22,7 @@ const toStep = (block: Block, { edits = [] }: Setup): string => {
   if (block.language !== "sh") return `save ${quote(fileOf(block))} ${quote(block.code)}`
 
   const commands = edits.reduce((text, [from, to]) => text.replaceAll(from, () => to), block.code)
-  return commands.trimEnd().split("\n").map(toCommand).join("\n")
+  return commands.replaceAll("\\\n", "").trimEnd().split("\n").map(toCommand).join("\n")
 }
 
 /** `text` blocks show output or formulas, and are left out. */

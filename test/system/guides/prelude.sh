@@ -61,3 +61,11 @@ deploy_hello() {
   save "$HOME/$1.js" 'export default () => new Response("OK")'
   shoal deploy "$HOME/$1.js"
 }
+
+# Deploys `shop` with one more table.
+deploy_migration() {
+  save "$HOME/shop/function.json" '{ "sql": ["DB"] }'
+  save "$HOME/shop/index.js" 'export default () => new Response("OK")'
+  save "$HOME/shop/migrations/$1.sql" "CREATE TABLE table$1 (id)"
+  shoal deploy "$HOME/shop"
+}
