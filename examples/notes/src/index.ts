@@ -16,22 +16,24 @@ const auth = betterAuth({ database: drizzleAdapter(db, { provider: "sqlite" }), 
 const app = new Hono<{ Bindings: Env; Variables: { userId: string } }>()
 
 const search = zValidator("query", z.object({ q: z.string().max(200).default("") }))
-const noteId = zValidator("param", z.object({ id: z.uuid() }))
+const noteId = zValidator("param", z.object({ id: z.uuid().toLowerCase() }))
 const noteBody = zValidator(
   "json",
   z.object({ text: z.string().trim().min(1).max(10_000), isTrashed: z.boolean().optional() })
 )
 const reminderBody = zValidator("json", z.object({ at: z.iso.datetime().transform(Date.parse) }))
 
-// A search ignores case and accents, which SQLite does not do by itself.
-const fold = (text: string) => text.normalize("NFKD").replace(/[\u0300-\u036f]/g, "").toLowerCase()
+// A search ignores case and most accents, which SQLite does not do by itself.
+const fold = (text: string) => text.normalize("NFKD").replace(/[\u0300-\u036f]/g, "").toUpperCase()
 
 app.get("/", (c) => c.html(page))
 app.all("/api/auth/*", (c) => auth.handler(c.req.raw))
 
 app.use("/api/*", async (c, next) => {
   const session = await auth.api.getSession({ headers: c.req.raw.headers })
-  if (session === null) return c.text("Sign in first", 401)
+  // A tab names its user, because someone else may have signed in since it loaded.
+  const expected = c.req.header("x-user") ?? session?.user.id
+  if (session === null || session.user.id !== expected) return c.text("Sign in first", 401)
   c.set("userId", session.user.id)
   return next()
 })

@@ -41,9 +41,10 @@ const databaseActions: Readonly<Record<string, string>> = {
   overwritten: "replace every row of the database"
 }
 
-const renderPlan = ({ sources }: Job, plan: Results): string =>
+const renderPlan = ({ flags, sources }: Job, plan: Results): string =>
   sources.map((source) => {
-    const steps = actions.flatMap(([kind, outcome, action]) => {
+    const steps = actions.flatMap(([kind, outcome, usual]) => {
+      const action = outcome === "conflict" && flags.keepCode === true ? "keep the current code of" : usual
       const rows = plan[kind].filter((row) => row.outcome === outcome && source[kind].has(row.name))
       const byAction = Map.groupBy(rows, ({ name }) => (KvNames.isDatabase(name) && databaseActions[outcome]) || action)
       return [...byAction].map(([text, each]) => `  ${text} ${BackupFile.list(each.map(RestoreKeys.labelOf))}\n`)
@@ -55,6 +56,8 @@ const renderPlan = ({ sources }: Job, plan: Results): string =>
 const report = Effect.fnUntraced(function*(flags: Flags, results: Results) {
   const { functions, namespaces, secrets, tokens, volumes, warnings } = results
   const session = yield* Session
+  const resultOf = (outcome: string): string =>
+    outcome === "conflict" && flags.keepCode === true ? "code kept" : outcome
   const tables: ReadonlyArray<readonly [ReadonlyArray<string>, ReadonlyArray<ReadonlyArray<string>>]> = [
     [["SECRET OR KEY", "RESULT"], secrets.map(({ name, outcome }) => [name, outcome])],
     [["TOKEN", "ID", "RESULT"], tokens.map(({ id, name, outcome }) => [name, id, outcome])],
@@ -62,7 +65,9 @@ const report = Effect.fnUntraced(function*(flags: Flags, results: Results) {
     [["NAMESPACE", "KEYS IN BACKUP", "RESULT"], namespaces.map(RestoreKeys.toCells)],
     [
       ["NAME", "RESULT", "LIVE IN BACKUP", "VERSIONS"],
-      functions.map(({ live, name, outcome, versions }) => [name, outcome, live?.slice(0, 12) ?? "-", String(versions)])
+      functions.map((
+        { live, name, outcome, versions }
+      ) => [name, resultOf(outcome), live?.slice(0, 12) ?? "-", String(versions)])
     ]
   ]
   const texts = tables.filter(([, rows]) => rows.length > 0)

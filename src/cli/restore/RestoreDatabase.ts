@@ -7,6 +7,11 @@ import type * as KvUpload from "../client/KvUpload.ts"
 import * as SqlFile from "../sql/SqlFile.ts"
 import * as SqlTransfer from "../sql/SqlTransfer.ts"
 
+interface Target extends KvUpload.Target {
+  /** Newer code that stays live needs its migrations before the database serves. Other code may be restored next. */
+  readonly keepsCode: boolean
+}
+
 interface Report {
   readonly counts: KvUpload.Counts
   readonly warn: (message: string) => void
@@ -14,7 +19,7 @@ interface Report {
 
 /** Has the shape of `KvUpload.make`. A database that has rows is kept whole, unless it is to be overwritten. */
 export const make = Effect.fnUntraced(
-  function*(server: URL, { namespace, overwrite }: KvUpload.Target, { counts, warn }: Report) {
+  function*(server: URL, { keepsCode, namespace, overwrite }: Target, { counts, warn }: Report) {
     const subject = `cannot restore ${namespace}`
     const directory = yield* SqlFile.makeScratch
     const assembly = yield* SqlFile.attempt(subject, () => new SqlFile.Assembly(directory))
@@ -23,8 +28,10 @@ export const make = Effect.fnUntraced(
     const flush = Effect.gen(function*() {
       const file = yield* SqlFile.attempt(subject, () => assembly.finish("latest"))
       yield* SqlFile.attempt(subject, () => SqlFile.normalize(file))
-      const { pending } = yield* SqlTransfer.replace({ server, namespace }, file, { overwrite, skipMigrations: true })
+      const onPending = keepsCode ? "run" : "skip"
+      const { migrations, pending } = yield* SqlTransfer.replace({ server, namespace }, file, { overwrite, onPending })
       counts.written = keys
+      if (migrations.length > 0) warn(`applied ${abridge(migrations, 5)} to the restored ${namespace}`)
       if (pending.length === 0) return
       warn(`${namespace} lacks ${abridge(pending, 5)}. If its code needs them, run \`shoal sql migrate ${namespace}\``)
     }).pipe(

@@ -13,6 +13,7 @@ import * as Snapshot from "../../platform/catalog/Snapshot.ts"
 import * as Lazy from "../../platform/lazy/Lazy.ts"
 import type { Entry } from "../../sdk/kv/BulkJson.ts"
 import * as Wire from "../../sdk/kv/Wire.ts"
+import * as WorkflowKeys from "../../sdk/workflow/WorkflowKeys.ts"
 import * as KvUpload from "../client/KvUpload.ts"
 import * as WorkflowWake from "../client/WorkflowWake.ts"
 import { CommandError, usage } from "../Failure.ts"
@@ -118,19 +119,42 @@ export const makeDecoder = () => {
   }
 }
 
+/** The list of each version's workflows describes the cluster's code, which may be newer than the backup, so it is never
+ * overwritten. A restored version adds itself when it starts. */
+const makeUpload = (
+  server: URL,
+  target: KvUpload.Target,
+  counts: KvUpload.Counts
+): ReturnType<typeof KvUpload.make> => {
+  const data = KvUpload.make(server, target, counts)
+  const lists: Array<Entry> = []
+  function* withoutLists(entries: Iterable<Entry>): Generator<Entry> {
+    for (const entry of entries) {
+      if (WorkflowKeys.isHandlerList(entry.key)) lists.push(entry)
+      else yield entry
+    }
+  }
+  const kept = KvUpload.make(server, { ...target, overwrite: false }, counts)
+  const flushLists = Effect.suspend(() =>
+    lists.length === 0 ? Effect.void : Effect.andThen(kept.add(lists), kept.flush)
+  )
+  return { add: (entries) => data.add(withoutLists(entries)), flush: Effect.andThen(data.flush, flushLists) }
+}
+
 const restoreFrom = Effect.fnUntraced(
-  function*(server: URL, source: Source, planned: ReadonlyArray<Row>, into: Results) {
+  function*({ flags, server }: Job, source: Source, planned: ReadonlyArray<Row>, into: Results) {
     const copies = new Map(source.inventory.namespaces.map(({ copy, name }) => [name, copy]))
     const rows = new Map(planned.map((row) => [copies.get(row.name), row]))
     const begin = Effect.fnUntraced(function*({ outcome, ...rest }: Row) {
       const row: Row & KvUpload.Counts = { ...rest, outcome: "partly restored", ...KvUpload.noCounts() }
       into.namespaces.push(row)
       const target = { namespace: row.target, overwrite: outcome === "overwritten" }
+      const keepsCode = flags.keepCode === true
       const scope = yield* Scope.fork(yield* Effect.scope)
       const report = { counts: row, warn: (message: string) => void into.warnings.push(message) }
       const upload = KvNames.isDatabase(row.target)
-        ? yield* Scope.provide(withDatabase((_) => _.make(server, target, report)), scope)
-        : KvUpload.make(server, target, row)
+        ? yield* Scope.provide(withDatabase((_) => _.make(server, { ...target, keepsCode }, report)), scope)
+        : makeUpload(server, target, row)
       return { row, scope, upload, decode: makeDecoder() }
     })
     let current: Effect.Success<ReturnType<typeof begin>> | undefined
@@ -158,12 +182,12 @@ const restoreFrom = Effect.fnUntraced(
   Effect.scoped
 )
 
-export const restore = Effect.fnUntraced(function*({ server, sources }: Job, plan: Results, into: Results) {
+export const restore = Effect.fnUntraced(function*(job: Job, plan: Results, into: Results) {
   const isSkipped = ({ outcome }: Row): boolean => outcome === "skipped for the conflict"
   into.namespaces.push(...plan.namespaces.filter(isSkipped))
-  for (const source of sources) {
+  for (const source of job.sources) {
     const planned = plan.namespaces.filter((row) => source.namespaces.has(row.name) && !isSkipped(row))
-    if (planned.length > 0) yield* restoreFrom(server, source, planned, into)
+    if (planned.length > 0) yield* restoreFrom(job, source, planned, into)
   }
 })
 

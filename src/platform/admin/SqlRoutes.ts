@@ -99,11 +99,10 @@ export const upload = Effect.fnUntraced(function*({ payload, query }: RouteReque
 })
 
 export const replace = Effect.fnUntraced(function*({ payload, query }: RouteRequest<"sql.replace">) {
-  const { crc, overwrite = false, runMigrations = false, size, skipMigrations = false, upload } = payload
+  const { crc, overwrite = false, runMigrations = false, size, upload } = payload
   const namespace = yield* namespaceOf(query)
   const plans = yield* findPlans(namespace, payload)
-  const unlessRun = skipMigrations ? "skip" : "refuse"
-  const onPending = runMigrations ? "run" : unlessRun
+  const onPending = runMigrations ? "run" : payload.onPending ?? "refuse"
   const replacement: SqlLink.Replacement = { upload, size, crc, plans, onPending, overwrites: overwrite }
   const changed = yield* send<SqlLink.Changed>({
     namespace,

@@ -44,8 +44,8 @@ export const Replacement = Schema.Struct({
   crc: Schema.Int,
   /** Replaces a database that has rows. */
   overwrite: Schema.optionalKey(Schema.Boolean),
-  /** Accepts a file that lacks migrations of the live versions, and leaves them pending. */
-  skipMigrations: Schema.optionalKey(Schema.Boolean),
+  /** Accepts a file that lacks migrations of the live versions, and leaves them pending or runs them as a deploy would. */
+  onPending: Schema.optionalKey(Schema.Literals(["skip", "run"])),
   ...Choices.fields
 })
 

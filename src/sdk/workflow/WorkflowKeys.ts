@@ -80,6 +80,9 @@ export const summarize = (
   wakeAt: state === "waiting" || state === "unstarted" ? alarm?.at : undefined
 })
 
+/** Whether a key is the `handlers` of some function. */
+export const isHandlerList = (key: string): boolean => /^\.workflows\/[^/]+\/handlers$/.test(key)
+
 export class WorkflowKeys {
   readonly handlers: string
   readonly counts: string

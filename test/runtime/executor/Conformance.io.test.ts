@@ -202,7 +202,10 @@ describe.each(each("worker", "process"))("A blocked handler in the %s runtime, %
       }, 20)
       return new Response()
     }`
-    const instance = await pool.start({ ...runtimes[runtime](code), onLog: log.onLog })
+    const spec = runtimes[runtime](code)
+    // A blocked group cannot say which of its functions has tasks, so this one has no neighbors.
+    const alone = spec.options?.group === undefined ? {} : { options: { ...spec.options, group: `g${task.length}` } }
+    const instance = await pool.start({ ...spec, ...alone, onLog: log.onLog })
     await Calls.call(instance, "/")
     await log.find("blocking")
     assert.deepStrictEqual(await instance.countTasks?.(50), expected)

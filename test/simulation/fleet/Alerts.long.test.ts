@@ -28,7 +28,13 @@ const numberOf = (node: string): number => Number(node.slice(1))
 const functions = ["shop", "mail"] as const
 
 /** Two workers, which do not test the link between them. */
-const unlinked = ["n3", "n5"] as const
+const unlinked = ["n4", "n5"] as const
+
+it("has two workers to break", () => {
+  using fleet = new Watched(5, functions)
+  const members: ReadonlyArray<Record<"id" | "role", string>> = JSON.parse(fleet.request(1, "/system/members").body)
+  expect(members.filter(({ role }) => role === "worker").map(({ id }) => id)).toEqual(unlinked)
+})
 
 const reading = (check: string, readings: object): Fault => ({
   check,

@@ -108,6 +108,26 @@ it("adds one note, despite a double click and a lost response", async () => {
   await expectNotes(page, "Then another", "Once")
 })
 
+it("takes a user's notes off every tab when they sign out", async () => {
+  const [page, other] = [await signUp(), await open()]
+  await add(page, "Private")
+  await expectNotes(other, "Private")
+
+  await page.click("Sign out")
+  await other.shows("Sign up")
+  expect(await other.text()).not.toContain("Private")
+})
+
+it("saves nothing to the next user's account from a tab that has missed the change", async () => {
+  const page = await signUp()
+  const body = JSON.stringify({ email: "next@example.com", name: "Next", password })
+  const init = { method: "POST", headers: { "content-type": "application/json" }, body }
+  expect(await page.run(`fetch("notes/api/auth/sign-up/email", ${JSON.stringify(init)}).then((_) => _.ok)`)).toBe(true)
+
+  await Promise.all([page.gets(401, "/api/notes/"), add(page, "For the first user")])
+  expect(await site.run("sql", "query", "notes", "SELECT text FROM notes")).not.toContain("For the first user")
+})
+
 it("starts a reminder", async () => {
   const page = await signUp()
   await add(page, "Call Bob")

@@ -132,6 +132,21 @@ it("restores a backup over a live database only whole", async () => {
   expect(restored.prepare("SELECT text FROM notes").all().map(({ text }) => text)).toEqual(["n1", "n2", "n3", "after"])
 })
 
+it("restores old rows under newer code, with the migrations since the backup", async () => {
+  const deployDiary = (migrations: Record<string, string>) =>
+    deploy(site.write("diary", { "function.json": `{ "sql": ["DB"] }`, "index.js": handler, ...migrations }))
+  const query = (sql: string) => site.cluster.node("n1").json("/function/diary", [[sql]])
+  await deployDiary({ "migrations/1.sql": "CREATE TABLE days (text); INSERT INTO days VALUES ('old')" })
+  await site.run("backup", inFolder("diary.tar"))
+  await deployDiary({ "migrations/2.sql": "ALTER TABLE days ADD COLUMN mood DEFAULT 'fine'" })
+  await site.run("sql", "query", "diary", "UPDATE days SET text = 'new'")
+
+  const restore = ["restore", inFolder("diary.tar"), "diary", "--overwrite-keys"]
+  expect(await fail(...restore)).toContain("pass --keep-code")
+  expect(await site.run(...restore, "--keep-code")).toMatch(/diary +code kept/)
+  expect(await query("SELECT text, mood FROM days")).toEqual([{ text: "old", mood: "fine" }])
+})
+
 it("can still delete when it is full", async () => {
   await site.run("kv", "limit", "notes/sql.DB", "2MiB")
   const insert = () => ask("INSERT INTO notes (text, data) VALUES ('big', randomblob(200000))")

@@ -128,3 +128,10 @@ it("gets its timer back in a restore into an empty cluster, and continues there"
     await target.cluster.stop()
   }
 })
+
+it("is not reported as stranded after a restore under newer code", async () => {
+  await site.run("deploy", writeProject(`${code}\nconsole.log("a newer version")`))
+  await site.run("restore", Path.join(site.cluster.folder, "backup.tar"), "orders", "--keep-code", "--overwrite-keys")
+  await expectStates("waiting", "cancelled", "succeeded")
+  expect(await doctor()).toContain("no execution is stuck")
+})

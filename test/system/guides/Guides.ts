@@ -12,9 +12,7 @@ export interface Setup {
 /** The new key until it is used, and then the old one. */
 const unusedKey = `"$(shoal key list --key-file cluster.key | awk '$6 == 0 { print $1 }')"`
 
-const restoreData = "shoal restore shoal.tar shop --keep-code"
-/** After a later deploy, a restore without that flag names it. */
-const refusedRestore = "! shoal restore shoal.tar shop --overwrite-keys    # => pass --keep-code"
+const laterBackup = "shoal backup ~/before-restore.tar"
 
 const setups: Readonly<Record<string, Setup>> = {
   "getting-started/installation": {
@@ -26,18 +24,14 @@ const setups: Readonly<Record<string, Setup>> = {
   "getting-started/whole-app": { before: "", edits: [["openssl rand", "start_node\nopenssl rand"]] },
   "functions/effect": { before: "start_node; ln -s ../node_modules ." },
   "operations/production": { before: "for n in 1 2 3; do ip address add 10.0.0.$n/32 dev lo; done" },
-  "operations/https": {
-    before:
-      "shoal key generate --out ~/cluster.key; openssl req -x509 -noenc -newkey rsa:2048 -keyout privkey.pem -out fullchain.pem -days 90 " +
-      "-subj /CN=shop -addext 'subjectAltName=DNS:*.example.com'"
-  },
+  "operations/https": { before: "shoal key generate --out ~/cluster.key" },
   "operations/security": { before: "", edits: [["NEW", unusedKey], ["OLD", unusedKey]] },
   "operations/monitoring": {
     before: "start_node; deploy_hello hello; deploy_hello shop; answer=http://127.0.0.1:8080/function/hello"
   },
   "operations/backup": {
     before: "start_node; deploy_migration 1; mount -t tmpfs tmpfs /mnt; mkdir /mnt/backups",
-    edits: [[restoreData, `deploy_migration 2\n${refusedRestore}\n${restoreData}`]]
+    edits: [[laterBackup, `deploy_migration 2\n${laterBackup}`]]
   },
   "operations/upgrading": { before: "" }
 }
