@@ -155,13 +155,15 @@ describe.runIf(Privileges.canMount())("a volume", () => {
     await sh("echo copied > data/state")
     await run(["volume", "snapshot", "ledger"])
     expect((await describeVolume()).snapshots[0]).toMatchObject({ copies: ["n1", "n2", "n3"], isAtomic: true })
+    // The peer may still be copying the earlier snapshots that it missed, until the filler leaves it too little room.
     fill(peer, 20 * MiB)
+    const free = freeOn(peer)
     entry.kill("SIGTERM")
     await ended(entry)
     entry = peer
     await sh("echo uncopied > data/state")
     expect(await run(["volume", "snapshot", "ledger"])).toContain("a copy of the snapshot is missing")
-    expect(freeOn(peer)).toBeGreaterThan(19 * MiB)
+    expect(freeOn(peer)).toBeGreaterThan(free - MiB)
     owner.kill("SIGKILL")
     await expect.poll(describeVolume, { interval: 500 }).toMatchObject({ isAvailable: false })
     empty(peer)
