@@ -1,4 +1,5 @@
-// Three 0.11.0 nodes upgrade to the checkout and roll back, under load. 0.11.0 must find all that the checkout stored. The variant names the driver.
+// Three 0.11.0 nodes upgrade to the checkout and roll back, under load. 0.11.0 must find all that the checkout stored, and run its workflows.
+// It cannot show those, as the changelog says, so the nodes then upgrade again. The variant names the driver.
 import assert from "node:assert/strict"
 import * as Cluster from "./cluster.mjs"
 import { ask, eventually, send, shoal, three, write } from "./lib.mjs"
@@ -22,7 +23,7 @@ await Cluster.moreTransfers()
 
 /** The snapshot without the bank and the activities' counters, which the callers change. */
 const stored = async (n) => {
-  const state = await Shop.snapshot(n, { added: waiting })
+  const state = await Shop.snapshot(n, {})
   return { ...state, keys: state.keys.notes }
 }
 const before = await stored(1)
@@ -39,7 +40,14 @@ for (const n of three) {
   assert.equal((await send(n, "/system/tokens", undefined, token)).status, 403, "the token has lost its limits")
 }
 await Shop.flows(3, "signal", { executionId: waiting })
+const result = () => Shop.flows(1, "result", { executionId: waiting })
+await eventually("the added execution ends", async () => assert.equal(await result(), "charge 1 (go) "))
+assert.match(await (await send(1, `/system/executions/${waiting}`)).text(), /the execution has format 2/)
+await Cluster.moreTransfers()
+
+// ---- After a second upgrade, nothing that ran on either release is missing.
+await shoal(old, "upgrade retry")
+await Cluster.reaches(next)
 await Shop.reaches(1, "added", waiting, "succeeded")
-assert.equal(await Shop.flows(1, "result", { executionId: waiting }), "charge 1 (go) ")
-await Cluster.verify(old, "checkout")
+await Cluster.verify(next, "checkout")
 process.exit()
