@@ -152,9 +152,10 @@ export const upAlone = (...flags) => start(1, "--bind=127.0.0.1:7910", ...flags)
 export const upPrivate = (n, ...flags) =>
   start(n, `--bind=127.0.0.1:79${n}0`, ...[1, 2, 3].filter((other) => other !== n).map((other) => `--join=127.0.0.1:79${other}0`), ...flags)
 
+export const publicFlags = (n) => [`--public=127.0.0.1:818${n}`, `--public-tls=127.0.0.1:844${n}`, "--admin-domain=admin.example.test"]
+
 /** Starts one of three nodes, with public listeners and an admin domain. */
-export const up = (n, ...flags) =>
-  upPrivate(n, `--public=127.0.0.1:818${n}`, `--public-tls=127.0.0.1:844${n}`, "--admin-domain=admin.example.test", ...flags)
+export const up = (n, ...flags) => upPrivate(n, ...publicFlags(n), ...flags)
 
 export const atAll = (make) => Promise.all([1, 2, 3].map((n) => make(n)))
 export const ready = (n) => until(`node ${n} is ready`, async () => (await fetch(`${url(n)}/readyz`)).ok)
