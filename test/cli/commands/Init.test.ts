@@ -18,7 +18,8 @@ const run = (directory: string) => {
 describe("shoal init", () => {
   it.effect("creates the notes app under its directory's name, with a secret of its own that Git ignores", () =>
     Effect.gen(function*() {
-      const entry = Path.resolve(import.meta.dirname, "../../../src/cli/shoal.js")
+      // Any file of the package leads to its examples.
+      const entry = import.meta.filename
       const session = { ...Sessions.make().session, entry }
       Fs.mkdirSync(Path.join(root, "journal"))
       Fs.writeFileSync(Path.join(root, "journal/.gitignore"), "node_modules\r\ndist")
