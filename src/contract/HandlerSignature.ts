@@ -52,12 +52,20 @@ export const isLambda = (source: string): boolean =>
   takesEvent(source) && lambdaResult.test(source) && !createsResponse.test(source) &&
   (!fetchUse.test(source) || lambdaUse.test(source))
 
-/** Returns whether a listener relies on the helpers that Vercel adds to its response: it calls one that it does
- * not assign itself. */
+/** Returns whether a listener defines a helper if it is missing, as in `if (!res.json) res.json = own`. One that only
+ * assigns it may be wrapping Vercel's. */
+const definesFallback = (body: string, helper: string): boolean => {
+  const member = `[\\w$]+\\.${helper}\\b`
+  const isTested = new RegExp(
+    `(?:!|typeof )${member}(?![.(])|${member}\\s*(?:\\|\\||\\?\\?|[=!]==?\\s*(?:undefined|null|void))`
+  )
+  return isTested.test(body) && new RegExp(`${member}\\s*(?:\\|\\||\\?\\?)?=(?!=)`).test(body)
+}
+
+/** Returns whether a listener relies on the helpers that Vercel adds to its response. */
 export const usesVercelHelpers = (source: string): boolean => {
   const [head = "", , response = ""] = parameters.exec(source) ?? []
-  const uses = usesIn(source.slice(head.length))
-  const isCalled = (helper: string): boolean => uses(response, new RegExp(`\\s*\\.${helper}\\(`))
-  const isAssigned = (helper: string): boolean => uses(response, new RegExp(`\\.${helper}\\s*(?:\\|\\||\\?\\?)?=(?!=)`))
-  return ["status", "json", "send", "redirect"].some((helper) => isCalled(helper) && !isAssigned(helper))
+  const body = source.slice(head.length)
+  const isCalled = (helper: string): boolean => usesIn(body)(response, new RegExp(`\\s*\\.${helper}\\(`))
+  return ["status", "json", "send", "redirect"].some((helper) => isCalled(helper) && !definesFallback(body, helper))
 }
