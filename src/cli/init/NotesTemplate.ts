@@ -3,7 +3,7 @@ import { randomBytes } from "node:crypto"
 import * as Fs from "node:fs"
 import * as Path from "node:path"
 
-/** What running the example in place leaves there. */
+/** Files that `npm install` adds if the example is run in place. */
 const leftovers = ["node_modules", "package-lock.json", "*.tgz"]
 
 /** `root` is the directory of Shoal's package. */
