@@ -42,7 +42,7 @@ export const start = async () => {
   // The running execution ends first, or the restart of its node would wait for it.
   await shoal(old, "kv put steps open 1")
   await Shop.reaches(1, "busy", held.ids.busy, "succeeded")
-  callers = three.map(keepCalling)
+  startCallers()
   await moreTransfers()
 }
 
@@ -61,8 +61,8 @@ export const reaches = async ({ version }) => {
   await whole()
 }
 
-/** Stops the callers. No call has failed, no write is lost, and the old and the new workflows end. */
-export const verify = async (release, build) => {
+/** Stops the callers. No call has failed, and no write is lost. */
+export const verifyBank = async (build) => {
   await moreTransfers()
   isOver = true
   await Promise.all(callers)
@@ -71,6 +71,16 @@ export const verify = async (release, build) => {
   for (const n of three) await Shop.serves(n, build)
   await Shop.checkWatches(2, places)
   await Shop.checkBank(3, places)
+}
+
+export const startCallers = () => {
+  isOver = false
+  callers = three.map(keepCalling)
+}
+
+/** The same as `verifyBank`, and the old and the new workflows end. */
+export const verify = async (release, build) => {
+  await verifyBank(build)
   for (const [name, id] of orders) await Shop.reaches(2, name, id, "succeeded")
   await Shop.finishWorkflows(release, 3, held)
   console.log(`${places.length} transfers and ${orders.size} new workflows, none failed or lost`)

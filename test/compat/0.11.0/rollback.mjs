@@ -43,7 +43,8 @@ await Shop.flows(3, "signal", { executionId: waiting })
 const result = () => Shop.flows(1, "result", { executionId: waiting })
 await eventually("the added execution ends", async () => assert.equal(await result(), "charge 1 (go) "))
 assert.match(await (await send(1, `/system/executions/${waiting}`)).text(), /the execution has format 2/)
-await Cluster.moreTransfers()
+await Cluster.verifyBank("checkout")
+Cluster.startCallers()
 
 // ---- After a second upgrade, nothing that ran on either release is missing.
 await shoal(old, "upgrade retry")
