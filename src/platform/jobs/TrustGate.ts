@@ -11,8 +11,12 @@ export const runsJobs = (standing: Trust.Standing): boolean => standing !== "sta
 /** A node that has not reached a peer yet may have a stale cursor, and would repeat runs. */
 export const runsSchedules = (standing: Trust.Standing): boolean => standing === "current" || standing === "isolated"
 
-/** A node whose former peers were all forgotten needs no lease. It could not found one, because its seeds are gone. */
-export const isAlone = (standing: Trust.Standing, hasAbsent: boolean): boolean => standing === "isolated" && !hasAbsent
+/** A node whose former peers have all left or been forgotten needs no lease. It could not found one, because its seeds
+ * are gone. */
+export const isAlone = (
+  standing: Trust.Standing,
+  { hasAbsent, isJoining }: { readonly hasAbsent: boolean; readonly isJoining: boolean }
+): boolean => !hasAbsent && (standing === "isolated" || (standing === "current" && isJoining))
 
 /** Returns a latch that is open whenever the node's standing allows some work. */
 export const make = Effect.fnUntraced(function*(

@@ -56,4 +56,18 @@ describe("lifecycle regressions", () => {
     const scenario = Scenario.generateBasic(seed)
     assert.isUndefined(await Operator.run(scenario, SimDriver.make(scenario)))
   })
+
+  it("runs schedules on the last node after a restart, although its seeds have left", async () => {
+    const scenario: Scenario.Scenario = {
+      seed: 11,
+      size: 2,
+      infrastructure: "in-place",
+      steps: [
+        { op: "change", feature: "schedules", choice: 19, via: 8 },
+        { op: "leave", first: 2, count: 1 },
+        { op: "upgrade" }
+      ]
+    }
+    assert.isUndefined(await Operator.run(scenario, SimDriver.make(scenario)))
+  })
 })

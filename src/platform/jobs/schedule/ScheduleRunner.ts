@@ -249,12 +249,12 @@ const watchLease = Effect.gen(function*() {
 /** Runs the schedules whenever this node is the master, can trust its catalog, and holds the lease. */
 export const run: Effect.Effect<void, never, Services> = Effect.gen(function*() {
   const { views } = yield* ClusterManager
-  const { changes, unheard } = yield* Trust.Trust
+  const { changes, isJoining, unheard } = yield* Trust.Trust
   yield* Stream.zipLatestAll(views, changes, yield* watchLease).pipe(
     Stream.map(([view, standing, hasLease]) => {
       const isUnlisted = (name: string): boolean => !view.members.some(({ id }) => id === name)
       const hasAbsent = CatalogPeers.absent(view).length > 0 || unheard.values().some(isUnlisted)
-      const mayAct = hasLease || TrustGate.isAlone(standing, hasAbsent)
+      const mayAct = hasLease || TrustGate.isAlone(standing, { hasAbsent, isJoining: isJoining() })
       return view.role === "master" && TrustGate.runsSchedules(standing) && mayAct ? view.reign : undefined
     }),
     Stream.changesWith((a, b) => a === undefined || b === undefined ? a === b : Reign.equals(a, b)),

@@ -11,12 +11,12 @@ const reunionMs = 5000
 
 export const make = Effect.fnUntraced(function*(peers: JobPeers) {
   const clock = yield* Clock.Clock
-  const { standing } = yield* Trust
+  const { isJoining, standing } = yield* Trust
   /** Infinite from a refusal until the lease is seen again. */
   let validFrom = -Infinity
 
   const hasMandate: Effect.Effect<boolean> = Effect.gen(function*() {
-    if (TrustGate.isAlone(yield* standing, yield* peers.hasAbsent)) return true
+    if (TrustGate.isAlone(yield* standing, { hasAbsent: yield* peers.hasAbsent, isJoining: isJoining() })) return true
 
     const hasLease = yield* peers.hasLease
     const now = monotonicMillis(clock)
