@@ -39,6 +39,10 @@ const follow = (name: string, script: string): Promise<string> => {
   Fs.mkdirSync(project.folder)
   Fs.writeFileSync(Path.join(project.folder, "package.json"), `{ "type": "module" }`)
 
+  // A guide may change npm's settings.
+  const [own, npmrc] = [Path.join(Os.homedir(), ".npmrc"), Path.join(home, ".npmrc")]
+  if (Fs.existsSync(own)) Fs.copyFileSync(own, npmrc)
+
   const alone = ["--map-root-user", "--net", "--pid", "--mount-proc", "--kill-child"]
   const file = Path.join(home, "guide.sh")
   Fs.writeFileSync(file, [read("test/system/guides/prelude.sh"), patience, script].join("\n"))
@@ -52,7 +56,7 @@ const follow = (name: string, script: string): Promise<string> => {
     npm_config_cache: cache,
     npm_config_offline: "true",
     npm_config_prefix: prefix,
-    npm_config_userconfig: Path.join(Os.homedir(), ".npmrc")
+    npm_config_userconfig: npmrc
   })
 }
 

@@ -17,7 +17,7 @@ const laterBackup = "shoal backup ~/before-restore.tar"
 const setups: Readonly<Record<string, Setup>> = {
   "getting-started/installation": {
     // `install/main.ts` runs the same commands with a Git URL.
-    before: `export npm_config_prefix=$HOME/global PATH=$HOME/global/bin:$PATH`,
+    before: "unset npm_config_prefix",
     edits: [["git+URL", `"$TARBALL"`]]
   },
   "getting-started/quick-start": { before: "" },
