@@ -269,11 +269,12 @@ const unreachable = (server: URL, error: NodeJS.ErrnoException): Effect.Effect<n
     const other = isDefault
       ? yield* Effect.flatMap(Effect.promise(() => import("./LocalFallback.ts")), ({ find }) => find(otherPorts))
       : undefined
+    const first = isDefault ? "Start a node with `shoal up` or `shoal dev`" : "Check that the node is running"
     return yield* new CommandError({
       reason: "unreachable",
       message: `cannot reach ${server.origin}: ${reasonOf(error)}`,
       remedy: tlsRemedy(error) ?? (other === undefined
-        ? "Start a node with `shoal up` or `shoal dev`, or specify another node with --server URL or SHOAL_SERVER. `shoal agent` only accepts commands if it was started with --http."
+        ? `${first}, or specify another node with --server URL or SHOAL_SERVER. \`shoal agent\` only accepts commands if it was started with --http.`
         : `Another node is running on this machine; use --server ${other} or set SHOAL_SERVER.`)
     })
   })

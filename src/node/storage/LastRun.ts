@@ -21,7 +21,8 @@ const report = (message: string, isWarning: boolean) =>
   Problems.report("node crashes", {
     check: "crashes",
     message,
-    remedy: "Look for the cause in the node's log (`journalctl -u shoal`) and the kernel's (`journalctl -k`).",
+    remedy:
+      "Look for the cause in the node's stderr and the kernel's log. With systemd, run `journalctl -u shoal` and `journalctl -k`.",
     isWarning
   })
 
