@@ -20,9 +20,7 @@ import { Session } from "../Session.ts"
 import type * as Backup from "./Backup.ts"
 import * as Inspect from "./Inspect.ts"
 
-export interface Flags extends Backup.Flags, RestoreSources.Flags, RestoreSteps.Flags {
-  readonly dryRun: boolean
-}
+export interface Flags extends Backup.Flags, RestoreSources.Flags, RestoreSteps.Flags {}
 
 const actions = [
   ["functions", "restored", "add the functions"],
@@ -32,7 +30,8 @@ const actions = [
   ["volumes", "restored", "add the volumes of"],
   ["volumes", "overwritten", "replace the data in the volumes of"],
   ["namespaces", "restored", "add the missing keys of"],
-  ["namespaces", "overwritten", "add and replace the keys of"]
+  ["namespaces", "overwritten", "add and replace the keys of"],
+  ["namespaces", "kept the existing database", "leave alone, because it has other rows, the database"]
 ] as const
 
 /** A database is restored whole. */
@@ -166,12 +165,16 @@ const conclude = Effect.fnUntraced(function*(
       answer: result
     })
   }
-  const skipped = namespaces.filter(RestoreKeys.isKeptWhole).map(({ target }) => target)
+  const skipped = namespaces.filter(({ outcome }) => outcome === "kept the existing database").map(({ target }) =>
+    target
+  )
   if (skipped.length > 0) {
     return yield* new CommandError({
       reason: "conflict",
-      message: `did not restore ${BackupFile.list(skipped)}: a database that has other rows is never merged`,
-      remedy: "Everything else was restored. To replace every row, pass --namespace NAME --overwrite-keys. " +
+      message: `${dryRun ? "would" : "did"} not restore ${BackupFile.list(skipped)}: ` +
+        "a database that has other rows is never merged",
+      remedy: `Everything else ${dryRun ? "would be" : "was"} restored. ` +
+        "To replace every row, pass --namespace NAME --overwrite-keys. " +
         "To restore a database beside the live one, pass --namespace NAME=sql.NEW.",
       answer: result
     })
@@ -211,6 +214,7 @@ export const restore = Effect.fn("Restore.restore")(function*(given: Flags) {
     () => dryRun,
     (error) => printError(`shoal: warning: without --dry-run, this command stops:\n${render(error)}\n`)
   )
+  if (dryRun) yield* Progress.unless(json, "comparing databases", RestoreKeys.tryDatabases(job, plan))
 
   if (!json) yield* printError(renderPlan(job, plan))
   const saved = sources.flatMap(RestoreSteps.savedVolumes)

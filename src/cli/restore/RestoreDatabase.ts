@@ -8,8 +8,9 @@ import * as SqlFile from "../sql/SqlFile.ts"
 import * as SqlTransfer from "../sql/SqlTransfer.ts"
 
 interface Target extends KvUpload.Target {
-  /** Newer code that stays live needs its migrations before the database serves. Other code may be restored next. */
-  readonly keepsCode: boolean
+  /** Newer code that is kept needs its migrations before the database serves, and code that is replaced does not. */
+  readonly code: "kept" | "replaced" | "unknown"
+  readonly dryRun: boolean
 }
 
 interface Report {
@@ -19,7 +20,7 @@ interface Report {
 
 /** Has the shape of `KvUpload.make`. A database that has rows is kept whole, unless it is to be overwritten. */
 export const make = Effect.fnUntraced(
-  function*(server: URL, { keepsCode, namespace, overwrite }: Target, { counts, warn }: Report) {
+  function*(server: URL, { code, dryRun, namespace, overwrite }: Target, { counts, warn }: Report) {
     const subject = `cannot restore ${namespace}`
     const directory = yield* SqlFile.makeScratch
     const assembly = yield* SqlFile.attempt(subject, () => new SqlFile.Assembly(directory))
@@ -28,11 +29,11 @@ export const make = Effect.fnUntraced(
     const flush = Effect.gen(function*() {
       const file = yield* SqlFile.attempt(subject, () => assembly.finish("latest"))
       yield* SqlFile.attempt(subject, () => SqlFile.normalize(file))
-      const onPending = keepsCode ? "run" : "skip"
-      const { migrations, pending } = yield* SqlTransfer.replace({ server, namespace }, file, { overwrite, onPending })
+      const choices = { overwrite, dryRun, onPending: code === "kept" ? "run" : "skip" } as const
+      const { migrations, pending } = yield* SqlTransfer.replace({ server, namespace }, file, choices)
       counts.written = keys
       if (migrations.length > 0) warn(`applied ${abridge(migrations, 5)} to the restored ${namespace}`)
-      if (pending.length === 0) return
+      if (pending.length === 0 || code === "replaced") return
       warn(`${namespace} lacks ${abridge(pending, 5)}. If its code needs them, run \`shoal sql migrate ${namespace}\``)
     }).pipe(
       Effect.catchIf(({ answer }) => answer?.["reason"] === "not-empty", () => Effect.sync(() => counts.kept = keys)),

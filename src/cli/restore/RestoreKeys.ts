@@ -19,7 +19,7 @@ import * as WorkflowWake from "../client/WorkflowWake.ts"
 import { CommandError, usage } from "../Failure.ts"
 import * as BackupFile from "../input/BackupFile.ts"
 import type { Source } from "./RestoreSources.ts"
-import type { Job, NamespaceRow as Row, Results } from "./RestoreSteps.ts"
+import { type Job, type NamespaceRow as Row, noResults, type Results } from "./RestoreSteps.ts"
 
 const withDatabase = Lazy.fromImport(() => import("./RestoreDatabase.ts"))
 
@@ -141,19 +141,27 @@ const makeUpload = (
   return { add: (entries) => data.add(withoutLists(entries)), flush: Effect.andThen(data.flush, flushLists) }
 }
 
+/** What becomes of the code that uses a database. */
+const codeOf = ({ flags }: Job, source: Source, database: string): "kept" | "replaced" | "unknown" => {
+  if (flags.keepCode === true) return "kept"
+  const isOwned = [...source.functions].some((name) => KvNames.belongsTo(database, name))
+  return flags.overwrite && isOwned ? "replaced" : "unknown"
+}
+
 const restoreFrom = Effect.fnUntraced(
-  function*({ flags, server }: Job, source: Source, planned: ReadonlyArray<Row>, into: Results) {
+  function*(job: Job, source: Source, planned: ReadonlyArray<Row>, into: Results) {
+    const { flags: { dryRun }, server } = job
     const copies = new Map(source.inventory.namespaces.map(({ copy, name }) => [name, copy]))
     const rows = new Map(planned.map((row) => [copies.get(row.name), row]))
     const begin = Effect.fnUntraced(function*({ outcome, ...rest }: Row) {
       const row: Row & KvUpload.Counts = { ...rest, outcome: "partly restored", ...KvUpload.noCounts() }
       into.namespaces.push(row)
       const target = { namespace: row.target, overwrite: outcome === "overwritten" }
-      const keepsCode = flags.keepCode === true
+      const code = codeOf(job, source, row.target)
       const scope = yield* Scope.fork(yield* Effect.scope)
       const report = { counts: row, warn: (message: string) => void into.warnings.push(message) }
       const upload = KvNames.isDatabase(row.target)
-        ? yield* Scope.provide(withDatabase((_) => _.make(server, { ...target, keepsCode }, report)), scope)
+        ? yield* Scope.provide(withDatabase((_) => _.make(server, { ...target, code, dryRun }, report)), scope)
         : makeUpload(server, target, row)
       return { row, scope, upload, decode: makeDecoder() }
     })
@@ -173,7 +181,7 @@ const restoreFrom = Effect.fnUntraced(
           const message = `${source.path} is corrupt: ${row.name} does not have ${row.keys} keys`
           return yield* new CommandError({ reason: "corrupt", message, remedy: "Use another backup." })
         }
-        row.outcome = wanted.outcome
+        row.outcome = KvNames.isDatabase(row.name) && row.kept > 0 ? "kept the existing database" : wanted.outcome
         current = undefined
         return undefined
       })
@@ -189,6 +197,15 @@ export const restore = Effect.fnUntraced(function*(job: Job, plan: Results, into
     const planned = plan.namespaces.filter((row) => source.namespaces.has(row.name) && !isSkipped(row))
     if (planned.length > 0) yield* restoreFrom(job, source, planned, into)
   }
+})
+
+/** Completes the plan of a dry run. Only a database can tell whether its rows differ from those of the backup. */
+export const tryDatabases = Effect.fnUntraced(function*(job: Job, plan: Results) {
+  const planned = plan.namespaces.filter(({ name, outcome }) => KvNames.isDatabase(name) && outcome === "restored")
+  const tried = noResults()
+  yield* restore(job, { ...plan, namespaces: planned }, tried)
+  const outcomes = new Map(tried.namespaces.map(({ name, outcome }) => [name, outcome]))
+  for (const row of planned) row.outcome = outcomes.get(row.name) ?? row.outcome
 })
 
 /** A backup has no jobs, so its unfinished workflow executions need new ones. Call it once their functions are live. */
@@ -212,17 +229,12 @@ export const progressOf = (plan: Results, done: Results): string => {
 export const labelOf = ({ name, target = name }: { readonly name: string; readonly target?: string }): string =>
   name === target ? name : `${name} as ${target}`
 
-/** Whether a database was left alone, because it has rows. */
-export const isKeptWhole = ({ kept = 0, name }: Pick<Row, "kept" | "name">): boolean =>
-  KvNames.isDatabase(name) && kept > 0
+export const toCells = ({ expired = 0, kept = 0, keys, outcome, written, ...names }: Row): ReadonlyArray<string> => {
+  // A database's keys are its pages and its log, so their number means nothing to a user.
+  if (KvNames.isDatabase(names.name)) return [labelOf(names), "-", outcome]
+  if (written === undefined) return [labelOf(names), String(keys), outcome]
 
-const describe = (name: string, outcome: string, counts: KvUpload.Counts): string => {
-  if (!KvNames.isDatabase(name)) return `${outcome}: ${KvUpload.describe(counts, "--overwrite-keys")}`
-  return isKeptWhole({ name, ...counts }) ? "not restored: the database has rows (see --overwrite-keys)" : outcome
+  // No flag replaces what an overwrite keeps.
+  const counts = { written, expired, kept: outcome === "overwritten" ? 0 : kept }
+  return [labelOf(names), String(keys), `${outcome}: ${KvUpload.describe(counts, "--overwrite-keys")}`]
 }
-
-export const toCells = ({ expired = 0, kept = 0, keys, outcome, written, ...names }: Row): ReadonlyArray<string> => [
-  labelOf(names),
-  String(keys),
-  written === undefined ? outcome : describe(names.name, outcome, { written, kept, expired })
-]

@@ -137,6 +137,8 @@ export interface Replacement {
   readonly onPending: "run" | "skip" | "refuse"
   /** Whether the database may have rows. */
   readonly overwrites: boolean
+  /** Only checks that rows are not in the way. */
+  readonly isDryRun: boolean
 }
 
 /** Ends the error of a replacement that would have overwritten rows. */

@@ -99,16 +99,16 @@ export const upload = Effect.fnUntraced(function*({ payload, query }: RouteReque
 })
 
 export const replace = Effect.fnUntraced(function*({ payload, query }: RouteRequest<"sql.replace">) {
-  const { crc, overwrite = false, runMigrations = false, size, upload } = payload
+  const { crc, dryRun: isDryRun = false, overwrite = false, runMigrations = false, size, upload } = payload
   const namespace = yield* namespaceOf(query)
   const plans = yield* findPlans(namespace, payload)
   const onPending = runMigrations ? "run" : payload.onPending ?? "refuse"
-  const replacement: SqlLink.Replacement = { upload, size, crc, plans, onPending, overwrites: overwrite }
+  const replacement: SqlLink.Replacement = { upload, size, crc, plans, onPending, overwrites: overwrite, isDryRun }
   const changed = yield* send<SqlLink.Changed>({
     namespace,
     kind: "replace",
     body: yield* checkSize(toBody(replacement))
   })
-  yield* Effect.annotateLogs(Effect.logInfo("replaced a SQL database"), { namespace })
+  if (!isDryRun) yield* Effect.annotateLogs(Effect.logInfo("replaced a SQL database"), { namespace })
   return changed
 })

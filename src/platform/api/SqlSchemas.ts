@@ -44,6 +44,8 @@ export const Replacement = Schema.Struct({
   crc: Schema.Int,
   /** Replaces a database that has rows. */
   overwrite: Schema.optionalKey(Schema.Boolean),
+  /** Only checks that rows are not in the way. */
+  dryRun: Schema.optionalKey(Schema.Boolean),
   /** Accepts a file that lacks migrations of the live versions, and leaves them pending or runs them as a deploy would. */
   onPending: Schema.optionalKey(Schema.Literals(["skip", "run"])),
   ...Choices.fields

@@ -160,7 +160,8 @@ class History {
         crc: crc32(bytes),
         plans: [],
         onPending: "skip",
-        overwrites: true
+        overwrites: true,
+        isDryRun: false
       }
       if (bytes.length > 0) await this.#call({ kind: "replace", backup }, replacement)
     }

@@ -121,11 +121,15 @@ it("restores a backup over a live database only whole", async () => {
   await site.run("backup", inFolder("backup.tar"))
   await ask("INSERT INTO notes (text, data) VALUES ('later', randomblob(300000))")
   const restore = ["restore", inFolder("backup.tar"), "--namespace=notes/sql.DB"]
+  expect(await fail(...restore, "--dry-run")).toMatch(/leave alone[^]*would not restore notes\/sql.DB/)
   expect(await fail(...restore)).toMatch(/did not restore notes\/sql.DB[^]*--overwrite-keys/)
   expect(await texts()).toEqual(["n1", "n2", "n3", "later"])
 
   await site.run(...restore, "--overwrite-keys")
+  expect(await site.run(...restore, "--dry-run")).toContain("would restore 0 functions and 1 namespace")
   expect(await site.run(...restore)).toContain("restored 0 functions and 1 namespace")
+  await site.run("restore", inFolder("backup.tar"), "--namespace=notes/sql.DB=sql.untouched", "--dry-run")
+  expect(await site.run("kv", "list")).not.toContain("untouched")
   await ask("INSERT INTO notes (text) VALUES ('after')")
   await site.run("sql", "export", "notes", inFolder("restored.db"))
   using restored = new DatabaseSync(inFolder("restored.db"))
@@ -145,6 +149,12 @@ it("restores old rows under newer code, with the migrations since the backup", a
   expect(await fail(...restore)).toContain("pass --keep-code")
   expect(await site.run(...restore, "--keep-code")).toMatch(/diary +code kept/)
   expect(await query("SELECT text, mood FROM days")).toEqual([{ text: "old", mood: "fine" }])
+
+  expect(await site.attempt([...restore, "--overwrite"])).toMatchObject({
+    code: 0,
+    stderr: expect.not.stringContaining("lacks")
+  })
+  expect(await query("SELECT * FROM days")).toEqual([{ text: "old" }])
 })
 
 it("can still delete when it is full", async () => {

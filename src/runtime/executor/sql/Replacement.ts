@@ -46,6 +46,10 @@ export const replace = async ({ attempt, body }: Group.Job, parts: Parts): Promi
     }
     return Group.toReply(outcome, 0)
   }
+  const leaveUnchanged = (seq: number): SqlLink.Reply => {
+    uploads.clear()
+    return Group.toReply(unchanged, seq)
+  }
 
   upkeep.abandon()
   const current = await follower.catchUp().catch((error: unknown): undefined => {
@@ -58,17 +62,16 @@ export const replace = async ({ attempt, body }: Group.Job, parts: Parts): Promi
 
     // Repeating a restore is no conflict, and must not displace the copy from before it.
     const mayRepeat = replacement.onPending === "skip" && !replacement.overwrites
-    if (mayRepeat && uploads.matches(follower.cache.file, replacement)) {
-      uploads.clear()
-      return Group.toReply(unchanged, current.head.seq)
-    }
+    if (mayRepeat && uploads.matches(follower.cache.file, replacement)) return leaveUnchanged(current.head.seq)
 
     const filled = replacement.overwrites
       ? undefined
       : Migrator.findFilledTable(follower.cache.connection, replacement.plans)
     if (filled !== undefined) return refuse(`the table ${filled} ${SqlLink.notEmpty}`)
-    if (hasCopy) await upkeep.foldNow()
   }
+  if (replacement.isDryRun) return leaveUnchanged(current?.head.seq ?? 0)
+
+  if (hasCopy) await upkeep.foldNow()
   const from: Position = follower.position ?? await readHead(writer.store)
 
   onRun?.(attempt)
