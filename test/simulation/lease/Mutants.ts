@@ -123,7 +123,7 @@ export const all: ReadonlyArray<Mutant> = [
   jobMutant("claim-without-lease", "partition", "once", ["store/Claims", "!(yield* hasMandate)", "false"]),
   jobMutant("takeover-without-lease", "partition", "once", ["store/Sweeper", "(yield* hasMandate)", "true"]),
   jobMutant("any-master-will-do", "partition", "cancelled", ["LeaseSide", `answer === "held"`, "true"]),
-  jobMutant("restart-goes-on-alone", "restart", "schedule", ["TrustGate", " && !hasAbsent", ""]),
+  jobMutant("restart-goes-on-alone", "restart", "schedule", ["TrustGate", "!hasAbsent && ", ""]),
   jobMutant("restart-forgets-holders", "restart", "once", ["store/EmbeddedStore", " || unheard.size > 0", ""]),
   jobMutant("cancel-always-confirmed", "cancel", "honest", [
     "store/Lookup",
