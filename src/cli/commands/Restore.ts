@@ -124,6 +124,45 @@ const carryOut = Effect.fnUntraced(function*(job: Job & { readonly flags: Flags 
   yield* RestoreGuard.record(job, done)
 })
 
+/** A dry run also serves to verify a backup, so it prints the error that the restore would end with, and succeeds. */
+const orPredict = ({ dryRun }: Flags, check: Effect.Effect<void, CommandError>) =>
+  Effect.catchIf(
+    check,
+    () => dryRun,
+    (error) =>
+      Session.use((_) => _.printError(`shoal: warning: without --dry-run, this command stops:\n${render(error)}\n`))
+  )
+
+/** Fails if a function or a database was left alone. */
+const checkConflicts = Effect.fnUntraced(function*(
+  { keepCode }: Flags,
+  { functions, namespaces, volumes }: Results,
+  answer: Readonly<Record<string, unknown>>
+): Effect.fn.Return<void, CommandError> {
+  const conflicts = functions.filter(({ outcome }) => outcome === "conflict").map(({ name }) => name)
+  if (conflicts.length > 0 && keepCode !== true) {
+    return yield* new CommandError({
+      reason: "conflict",
+      message: `did not restore ${BackupFile.list(conflicts)}: already deployed with a different version`,
+      remedy: "Pass --overwrite to switch to the version in the backup." +
+        ([...volumes, ...namespaces].some(({ outcome }) => outcome === "skipped for the conflict")
+          ? " To restore only the data, pass --keep-code."
+          : ""),
+      answer
+    })
+  }
+
+  const kept = namespaces.filter(({ outcome }) => outcome === "kept the existing database").map(({ target }) => target)
+  if (kept.length === 0) return
+  return yield* new CommandError({
+    reason: "conflict",
+    message: `did not restore ${BackupFile.list(kept)}: a database that has other rows is never merged`,
+    remedy: "Everything else was restored. To replace every row, pass --namespace NAME --overwrite-keys. " +
+      "To restore a database beside the live one, pass --namespace NAME=sql.NEW.",
+    answer
+  })
+})
+
 const conclude = Effect.fnUntraced(function*(
   job: Job & { readonly flags: Flags },
   done: Results,
@@ -153,32 +192,7 @@ const conclude = Effect.fnUntraced(function*(
     backups,
     ...toSetUp.length > 0 && { toSetUp }
   }
-  const conflicts = functions.filter(({ outcome }) => outcome === "conflict").map(({ name }) => name)
-  if (conflicts.length > 0 && !dryRun && flags.keepCode !== true) {
-    return yield* new CommandError({
-      reason: "conflict",
-      message: `did not restore ${BackupFile.list(conflicts)}: already deployed with a different version`,
-      remedy: "Pass --overwrite to switch to the version in the backup." +
-        ([...volumes, ...namespaces].some(({ outcome }) => outcome === "skipped for the conflict")
-          ? " To restore only the data, pass --keep-code."
-          : ""),
-      answer: result
-    })
-  }
-  const skipped = namespaces.filter(({ outcome }) => outcome === "kept the existing database").map(({ target }) =>
-    target
-  )
-  if (skipped.length > 0) {
-    return yield* new CommandError({
-      reason: "conflict",
-      message: `${dryRun ? "would" : "did"} not restore ${BackupFile.list(skipped)}: ` +
-        "a database that has other rows is never merged",
-      remedy: `Everything else ${dryRun ? "would be" : "was"} restored. ` +
-        "To replace every row, pass --namespace NAME --overwrite-keys. " +
-        "To restore a database beside the live one, pass --namespace NAME=sql.NEW.",
-      answer: result
-    })
-  }
+  yield* orPredict(flags, checkConflicts(flags, done, result))
 
   const written = pluralize(namespaces.filter(RestoreSteps.isWritten).length, "namespace")
   const changed = pluralize(functions.filter(RestoreSteps.isWritten).length, "function") +
@@ -209,11 +223,7 @@ export const restore = Effect.fn("Restore.restore")(function*(given: Flags) {
   const plan = RestoreSteps.noResults()
   yield* Progress.unless(json, () => `comparing: ${plan.functions.length} functions`, RestoreSteps.preview(job, plan))
   const keyWarnings = yield* RestoreKeys.preview(job, plan)
-  yield* Effect.catchIf(
-    RestoreGuard.check(job, plan, doubt),
-    () => dryRun,
-    (error) => printError(`shoal: warning: without --dry-run, this command stops:\n${render(error)}\n`)
-  )
+  yield* orPredict(flags, RestoreGuard.check(job, plan, doubt))
   if (dryRun) yield* Progress.unless(json, "comparing databases", RestoreKeys.tryDatabases(job, plan))
 
   if (!json) yield* printError(renderPlan(job, plan))

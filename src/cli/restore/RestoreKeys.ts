@@ -234,7 +234,8 @@ export const toCells = ({ expired = 0, kept = 0, keys, outcome, written, ...name
   if (KvNames.isDatabase(names.name)) return [labelOf(names), "-", outcome]
   if (written === undefined) return [labelOf(names), String(keys), outcome]
 
-  // No flag replaces what an overwrite keeps.
-  const counts = { written, expired, kept: outcome === "overwritten" ? 0 : kept }
-  return [labelOf(names), String(keys), `${outcome}: ${KvUpload.describe(counts, "--overwrite-keys")}`]
+  const result = outcome === "overwritten" && kept > 0
+    ? `${KvUpload.describe({ written, expired, kept: 0 }, "")}, kept ${kept} about the deployed code`
+    : KvUpload.describe({ written, expired, kept }, "--overwrite-keys")
+  return [labelOf(names), String(keys), `${outcome}: ${result}`]
 }

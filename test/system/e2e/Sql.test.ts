@@ -117,11 +117,19 @@ it("exports a dump that it can import, under both of the command's names", async
   expect(await fail("kv", "put", "sql.spare", "head", "x")).toContain("is a SQL database")
 })
 
+/** The dry run of a restore that fails prints its error. */
+const expectPrediction = async (restore: ReadonlyArray<string>) => {
+  const { code, stderr } = await site.attempt([...restore, "--dry-run"])
+  const [, predicted = "no prediction"] = stderr.split("without --dry-run, this command stops:\n")
+  expect(code).toBe(0)
+  expect(await fail(...restore)).toContain(predicted.trim())
+}
+
 it("restores a backup over a live database only whole", async () => {
   await site.run("backup", inFolder("backup.tar"))
   await ask("INSERT INTO notes (text, data) VALUES ('later', randomblob(300000))")
   const restore = ["restore", inFolder("backup.tar"), "--namespace=notes/sql.DB"]
-  expect(await fail(...restore, "--dry-run")).toMatch(/leave alone[^]*would not restore notes\/sql.DB/)
+  await expectPrediction(restore)
   expect(await fail(...restore)).toMatch(/did not restore notes\/sql.DB[^]*--overwrite-keys/)
   expect(await texts()).toEqual(["n1", "n2", "n3", "later"])
 
@@ -146,6 +154,7 @@ it("restores old rows under newer code, with the migrations since the backup", a
   await site.run("sql", "query", "diary", "UPDATE days SET text = 'new'")
 
   const restore = ["restore", inFolder("diary.tar"), "diary", "--overwrite-keys"]
+  await expectPrediction(restore)
   expect(await fail(...restore)).toContain("pass --keep-code")
   expect(await site.run(...restore, "--keep-code")).toMatch(/diary +code kept/)
   expect(await query("SELECT text, mood FROM days")).toEqual([{ text: "old", mood: "fine" }])
