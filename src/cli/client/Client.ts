@@ -7,6 +7,7 @@ import * as Schema from "effect/Schema"
 import * as Stream from "effect/Stream"
 import type { IncomingMessage } from "node:http"
 import type { Readable } from "node:stream"
+import { isLoopback } from "../../library/membership/Loopback.ts"
 import * as Endpoint from "../../library/settings/Endpoint.ts"
 import * as HttpRequest from "../../os/net/HttpRequest.ts"
 import { CommandError, UsageError } from "../Failure.ts"
@@ -269,7 +270,9 @@ const unreachable = (server: URL, error: NodeJS.ErrnoException): Effect.Effect<n
     const other = isDefault
       ? yield* Effect.flatMap(Effect.promise(() => import("./LocalFallback.ts")), ({ find }) => find(otherPorts))
       : undefined
-    const first = isDefault ? "Start a node with `shoal up` or `shoal dev`" : "Check that the node is running"
+    const first = isLoopback(server.hostname)
+      ? "Start a node with `shoal up` or `shoal dev`"
+      : "Check that the node is running"
     return yield* new CommandError({
       reason: "unreachable",
       message: `cannot reach ${server.origin}: ${reasonOf(error)}`,

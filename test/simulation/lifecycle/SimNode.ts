@@ -129,7 +129,15 @@ const nodeLayer = Effect.fnUntraced(
       acme: renewalLayer(options)
     }).pipe(
       Layer.provideMerge([
-        Membership.layer({ name, label, bind: `${ip}:7946`, join, bootId, restore: saved?.bytes, metadata }),
+        Membership.layer({
+          name,
+          label,
+          bind: `${ip}:7946`,
+          join,
+          bootId,
+          restore: saved?.bytes ?? SavedMembers.none,
+          metadata
+        }),
         Peers.layer(self)
       ]),
       Layer.provide([
