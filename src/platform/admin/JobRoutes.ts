@@ -92,7 +92,9 @@ const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "canc
   }
 
   const { changed, isUnconfirmed, job } = yield* orNoJob(id, store[action](id))
-  if (changed && isUnconfirmed === true && action === "cancel" && found.state === "waiting" && found.held !== true) {
+  // A client repeats the request after this error, and must not be told then that the job is cancelled for certain.
+  const wasIdle = changed ? found.state === "waiting" : job.state === "cancelled"
+  if (action === "cancel" && isUnconfirmed === true && wasIdle && found.held !== true) {
     return yield* AdminError.unavailable(
       `job ${id} is cancelled here, but may still run on a node that is unreachable: cancel it there too`
     )
