@@ -29,6 +29,10 @@ const hour = 3_600_000
 const settleMs = 10_000 + 2 * beatMs
 const machineOf = (name: string | null | undefined): number => Number.parseInt(name?.slice(1) ?? "")
 
+/** Nodes that crash still count, so the others lack a majority unless they are more. */
+const leavesMinority = ({ crash }: Fault, stopped: Machines, rest: Machines): boolean =>
+  crash && stopped.length >= rest.length
+
 export class FaultOperator {
   readonly #routine: Routine
   readonly #client: Client
@@ -153,7 +157,7 @@ export class FaultOperator {
       throw new Violation("safety", `n${machine} is in service with a removed key`)
     }
     await this.#workload.checkHonesty(machines, new RegExp(`cluster key ${old.id}`))
-    await this.#workload.checkProgress(rest)
+    await this.#workload.checkProgress(rest, { isMinority: leavesMinority(fault, machines, rest) })
     await this.#routine.powerOff(machines, false)
     for (const machine of machines) this.#hardware.configureKey(machine, this.#client.key.text)
     await this.#routine.start(machines)
@@ -170,11 +174,14 @@ export class FaultOperator {
   async #stayAway(machines: Machines, rest: Machines, fault: Fault<"absence">): Promise<void> {
     const delaySeconds = 40
     const ids = await this.#workload.enqueue(this.#all, { delaySeconds })
+    let due = ids
     const { revoke, token } = await this.#createToken()
     await this.#routine.powerOff(machines, fault.crash)
     await this.#among(rest, async () => {
       await Checks.membership(this.#client, this.#routine.cluster)
-      await this.#cancelHalf(ids, delaySeconds)
+      due = await this.#cancelHalf(ids)
+      if (!leavesMinority(fault, machines, rest)) await this.#workload.finish(due, delaySeconds)
+      await this.#driver.sleep(1000)
       await revoke(this.#contact)
       await this.#write(fault)
     })
@@ -183,6 +190,7 @@ export class FaultOperator {
     const since = this.#workload.runs.length
     await this.#routine.start(machines)
     await this.#checkRevoked(machines, token)
+    await this.#workload.finish(due)
     await this.#driver.sleep(settleMs)
     this.#workload.checkSafety(since)
     if (this.#driver.logs().includes("the system clock differs")) {
@@ -190,8 +198,8 @@ export class FaultOperator {
     }
   }
 
-  /** Cancels half of the jobs, and waits for the others. */
-  async #cancelHalf(ids: ReadonlyArray<string>, delaySeconds: number): Promise<void> {
+  /** Cancels half of the jobs, and returns the others. */
+  async #cancelHalf(ids: ReadonlyArray<string>): Promise<ReadonlyArray<string>> {
     const half = Math.floor(ids.length / 2)
     const cancellable: Array<string> = []
     for (const id of ids.slice(0, half)) {
@@ -199,8 +207,7 @@ export class FaultOperator {
       if (job?.state === "waiting") cancellable.push(id)
     }
     await this.#workload.cancel(this.#contact, cancellable)
-    await this.#workload.finish(ids.filter((id) => !cancellable.includes(id)), delaySeconds)
-    await this.#driver.sleep(1000)
+    return ids.filter((id) => !cancellable.includes(id))
   }
 
   async #jumpClock(machine: number, byMs: number): Promise<void> {
@@ -235,7 +242,8 @@ export class FaultOperator {
       await this.#routine.start([machine])
       await Checks.membership(this.#client, this.#routine.cluster)
     }
-    await this.#cancelHalf(earlier, 8)
+    await this.#workload.finish(await this.#cancelHalf(earlier), 8)
+    await this.#driver.sleep(1000)
     await revoke(this.#contact)
     await this.#write(fault)
     const ids = await this.#workload.enqueue([machine], { delaySeconds: 8 })

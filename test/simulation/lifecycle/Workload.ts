@@ -8,7 +8,7 @@ import type * as Schemas from "../../../src/platform/api/Schemas.ts"
 import type { Listed } from "../../../src/platform/certificates/CertificateSchemas.ts"
 import { shortLivedHost } from "./Authority.ts"
 import { type Client, Violation } from "./Client.ts"
-import type { Hardware, Run } from "./Driver.ts"
+import type { Hardware, Response, Run } from "./Driver.ts"
 
 const stallMs = 60_000
 export const beatMs = 5000
@@ -97,9 +97,24 @@ export class Workload {
     return id ?? ""
   }
 
+  /** While a holder is unreachable, the node must admit that, and again if it is asked again. The holders in these
+   * scenarios are switched off, so the job must still never run. */
+  async #cancelOne(machine: number, id: string): Promise<Job> {
+    const path = `/system/jobs/${id}`
+    const isUnconfirmed = ({ body }: Response): boolean => body.includes("is cancelled here, but may still run")
+    const first = await this.#client.request(machine, `${path}/cancel`, "POST", {})
+    if (first.status === 200) return JSON.parse(first.body) as Job
+    if (!isUnconfirmed(first)) return this.#client.send<Job>(machine, "POST", `${path}/cancel`, {})
+
+    const again = await this.#client.request(machine, `${path}/cancel`, "POST", {})
+    const job = await this.#client.read<Job>(machine, path)
+    if (isUnconfirmed(again) && job?.state === "cancelled") return job
+    throw new Violation("honesty", `cancelling ${id} again on n${machine} returned ${again.status} ${again.body}`)
+  }
+
   async cancel(machine: number, ids: ReadonlyArray<string>): Promise<void> {
     for (const id of ids) {
-      const { attempts } = await this.#client.send<Job>(machine, "POST", `/system/jobs/${id}/cancel`, {})
+      const { attempts } = await this.#cancelOne(machine, id)
       // A cancellation does not undo an attempt that has started, and a cold start can delay its record by seconds.
       if (attempts > 0) continue
       await this.#client.driver.sleep(200)
@@ -118,8 +133,9 @@ export class Workload {
   }
 
   /** Checks that each machine accepts a job, that those jobs run, that the schedule fires, and that each machine gets
-   * a new certificate. A stall that `doctor` does not admit to is the worse violation. */
-  async checkProgress(machines: ReadonlyArray<number>): Promise<void> {
+   * a new certificate. A stall that `doctor` does not admit to is the worse violation. A minority may let the
+   * schedule wait, if it says so. */
+  async checkProgress(machines: ReadonlyArray<number>, { isMinority = false } = {}): Promise<void> {
     const earlier = new Set(this.runs.map(({ id }) => id))
     const ids = new Map<number, string>()
     const findStall = async (): Promise<string | undefined> => {
@@ -132,7 +148,12 @@ export class Workload {
       if (waiting !== undefined) return `the job ${waiting} has not run`
       // One run could be left over from before the fault.
       const beats = new Set(this.runs.filter(({ id, name }) => name === "beat" && !earlier.has(id)).map(({ id }) => id))
-      return this.#isScheduled && beats.size < 2 ? "the schedule has stopped" : undefined
+      if (!this.#isScheduled || beats.size >= 2) return undefined
+
+      const complaints = isMinority ? await this.#complaintsOf(machines[0] ?? 0) : []
+      return complaints.some((text) => text.includes("schedules are waiting for"))
+        ? undefined
+        : "the schedule has stopped"
     }
     const issued = this.#hardware.authority.expiries.length
     const findProblem = async () => await findStall() ?? await this.#findUnrenewed(machines, issued)
