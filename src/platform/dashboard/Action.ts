@@ -50,7 +50,8 @@ const attempt = async ({ label, question, run, title }: Action): Promise<boolean
   return true
 }
 
-export const perform = async (action: Action): Promise<void> => {
+/** Pass `rests: false` if no button started it, so that the next action on its subject is not ignored. */
+export const perform = async (action: Action, { rests = true } = {}): Promise<void> => {
   const { subject } = action
   if (busy.has(subject)) return
   busy.add(subject)
@@ -60,7 +61,7 @@ export const perform = async (action: Action): Promise<void> => {
   setTimeout(() => {
     busy.delete(subject)
     changed()
-  }, hasRun ? restMs : 0)
+  }, hasRun && rests ? restMs : 0)
 }
 
 /** A busy button is not `disabled`, because it would lose the focus. */

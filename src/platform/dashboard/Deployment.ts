@@ -82,7 +82,7 @@ const findObstacle = ({ name, size }: File): Toasts.Message | undefined => {
 const deployAll = async (files: Iterable<File>): Promise<void> => {
   for (const file of files) {
     const obstacle = findObstacle(file)
-    if (obstacle === undefined) await Action.perform(deploy(file))
+    if (obstacle === undefined) await Action.perform(deploy(file), { rests: false })
     else Toasts.show("bad", obstacle)
   }
 }
