@@ -82,7 +82,7 @@ export const all: ReadonlyArray<Mutant> = [
     "present = Layout.holders(layout)"
   ]),
   mutant("both-halves-create", "first-use", 2, "founding", ["Founding", "Number(winsTie)", "1"]),
-  mutant("restart-forgets-electors", "first-use", 2, "founding", ["Founding", "...listed, ...unheard", "...listed"]),
+  mutant("restart-forgets-electors", "first-use", 4, "founding", ["Founding", "...listed, ...unheard", "...listed"]),
   mutant("forgotten-node-excused", "forget", 2, "durable", [
     "Quorum",
     `isGivenUp(survey, seat) ? "excused"`,

@@ -211,6 +211,11 @@ const bugs: ReadonlyArray<Bug> = [
     file: "src/platform/jobs/TrustGate.ts",
     original: "standing === \"current\" || standing === \"isolated\"",
     replacement: "standing !== \"rejected\"",
+    also: {
+      file: "src/platform/jobs/schedule/ScheduleRunner.ts",
+      original: "const mayAct = hasLease",
+      replacement: "const mayAct = true"
+    },
     violates: "safety",
     only: "restart-order"
   },
