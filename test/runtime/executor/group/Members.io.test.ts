@@ -208,8 +208,10 @@ describe.each(modes)("Members of a group, %s isolation", (mode) => {
         assert.strictEqual((await Calls.call(member, "/")).body, "50000")
         await member.stop("replaced")
       }
-      // A heap snapshot would also clear V8's caches.
-      const collect = `require("v8").setFlagsFromString("--expose-gc"), require("vm").runInNewContext("gc(), gc()")`
+      // A heap snapshot would also clear V8's caches. Freeing a module can take two collections, and the first call may
+      // only finish one that is in progress.
+      const collect = `require("v8").setFlagsFromString("--expose-gc"),
+        require("vm").runInNewContext("gc(), gc(), gc()")`
       return Number(await evaluate(observer, `${collect}, process.memoryUsage().heapUsed / 2 ** 20`))
     }
     const before = await heapMb(50)
