@@ -3,6 +3,7 @@ import * as Effect from "effect/Effect"
 import * as Random from "effect/Random"
 import * as Stream from "effect/Stream"
 import * as KvLink from "../../../contract/protocol/KvLink.ts"
+import * as BufferGarbage from "../../../os/v8/BufferGarbage.ts"
 import * as Client from "../Client.ts"
 import type { Usage } from "../KvSchemas.ts"
 import * as Paths from "../Paths.ts"
@@ -14,6 +15,8 @@ type Task<A> = Effect.Effect<A, KvLink.Failure>
 
 /** Marks the receipts of moves, which are not part of the data. */
 const sessionPrefix = "move."
+/** The approximate garbage of listing and deleting a key. */
+const deletionBytes = 8192
 
 export const superseded = KvLink.failure("unavailable", "another node has taken over the move")
 
@@ -106,6 +109,7 @@ export class Side {
             limit: KvLink.maxPageSize
           })
           if (page._tag !== "Page") break
+          BufferGarbage.addLean(page.keys.length * deletionBytes)
           yield* this.write(page.keys.map(({ key }) => ({ _tag: "Delete", namespace, key })))
           if (!Paths.isInternal(namespace)) onDeleted(page.keys.length)
           after = page.next
