@@ -20,29 +20,46 @@ const viewers = 1000
 const range = (length: number): Array<number> => Array.from({ length }, (_, index) => index)
 const countWatches = async () => sum(await Fleet.inTurn(nodes, (node) => Fleet.metric(node, "shoal_kv_watches")))
 
-/** Resolves after the first value, with the function that closes the stream. */
-const open = (node: number, query: string, onData?: (text: string) => void): Promise<() => void> =>
+interface Stream {
+  readonly isForwarded: boolean
+  readonly close: () => void
+}
+
+/** Resolves after the first value. */
+const open = (node: number, query: string, onData?: (text: string) => void): Promise<Stream> =>
   new Promise((resolve, reject) => {
     const request = Http.get(`${Fleet.urlOf(node)}/function/watcher?${query}`, (response) => {
       if (response.statusCode !== 200) reject(new Error(`a stream got ${response.statusCode}`))
       response.setEncoding("utf8").on("error", () => {}).once("data", () => {
         response.on("data", (text: string) => onData?.(text))
-        resolve(() => request.destroy())
+        resolve({ isForwarded: response.headers["x-shoal-node"] !== `n${node}`, close: () => request.destroy() })
       })
     }).on("error", reject)
   })
+
+/** A burst of calls spills over to peers. One forwarded stream makes its gateway check the peer every 20 ms, with or
+ * without a watch, which costs more than all idle watches. */
+const openLocally = async (node: number, query: string): Promise<Stream> => {
+  for (const _ of range(50)) {
+    const stream = await open(node, query)
+    if (!stream.isForwarded) return stream
+    stream.close()
+    await sleep(100)
+  }
+  throw new Error(`n${node} forwards every stream`)
+}
 
 const whileOpen = async <A>(
   count: number,
   start: (index: number) => ReturnType<typeof open>,
   job: () => Promise<A>
 ) => {
-  const closers: Array<() => void> = []
+  const streams: Array<Stream> = []
   for (let at = 0; at < count; at += 50) {
-    closers.push(...await Promise.all(range(Math.min(50, count - at)).map((index) => start(at + index))))
+    streams.push(...await Promise.all(range(Math.min(50, count - at)).map((index) => start(at + index))))
   }
   const result = await job()
-  for (const close of closers) close()
+  for (const { close } of streams) close()
   return result
 }
 
@@ -116,7 +133,7 @@ const measureIdle = async ({ rounds, seconds }: Options): Promise<void> => {
       return { watching: await watching, plain: await plain }
     })
   }
-  const openBoth = (index: number) => open(index % 6, others.includes(index % 6) ? "" : `key=idle${index}`)
+  const openBoth = (index: number) => openLocally(index % 6, others.includes(index % 6) ? "" : `key=idle${index}`)
   const pairs = await whileOpen(2 * viewers, openBoth, measure)
   await Store.kill(others)
 
