@@ -32,8 +32,8 @@ const describeFailure = (title: string, cause: unknown): Toasts.Message => {
     : { title: message, lines: [...linesOf(answer["remedy"]), ...linesOf(answer["lines"])] }
 }
 
-/** Resolves with false if the user has declined. */
-const attempt = async ({ label, question, run, title }: Action): Promise<boolean> => {
+/** Runs an action even if its subject is busy. Resolves with false if the user has declined. */
+export const attempt = async ({ label, question, run, title }: Action): Promise<boolean> => {
   let id: number | undefined
   try {
     const asked = await question?.()
@@ -50,8 +50,7 @@ const attempt = async ({ label, question, run, title }: Action): Promise<boolean
   return true
 }
 
-/** Pass `rests: false` if no button started it, so that the next action on its subject is not ignored. */
-export const perform = async (action: Action, { rests = true } = {}): Promise<void> => {
+const perform = async (action: Action): Promise<void> => {
   const { subject } = action
   if (busy.has(subject)) return
   busy.add(subject)
@@ -61,7 +60,7 @@ export const perform = async (action: Action, { rests = true } = {}): Promise<vo
   setTimeout(() => {
     busy.delete(subject)
     changed()
-  }, hasRun && rests ? restMs : 0)
+  }, hasRun ? restMs : 0)
 }
 
 /** A busy button is not `disabled`, because it would lose the focus. */

@@ -20,6 +20,8 @@ const maxBytes = 16 * 1024 * 1024
 /** The scope of the latest render, which is undefined while the page is locked. */
 let shown: Scope | undefined
 let isDropping = false
+/** Files deploy one at a time, so that the last version of a file is the one that stays live. */
+let lastDeploy: Promise<unknown> = Promise.resolve()
 
 /** Says what a new version takes from a function that exists. Returns undefined if there is none. */
 const askToReplace = async (name: string): Promise<Question | undefined> => {
@@ -79,10 +81,10 @@ const findObstacle = ({ name, size }: File): Toasts.Message | undefined => {
   return size > maxBytes ? { title: `${name} is larger than ${Text.size(maxBytes)}` } : undefined
 }
 
-const deployAll = async (files: Iterable<File>): Promise<void> => {
+const deployAll = (files: Iterable<File>): void => {
   for (const file of files) {
     const obstacle = findObstacle(file)
-    if (obstacle === undefined) await Action.perform(deploy(file), { rests: false })
+    if (obstacle === undefined) lastDeploy = lastDeploy.then(() => Action.attempt(deploy(file)))
     else Toasts.show("bad", obstacle)
   }
 }
@@ -111,7 +113,7 @@ export const start = (): void => {
   document.addEventListener("drop", (event) => {
     event.preventDefault()
     show(false)
-    if (shown !== undefined) void deployAll([...event.dataTransfer?.files ?? []])
+    if (shown !== undefined) deployAll([...event.dataTransfer?.files ?? []])
   })
 }
 
@@ -130,7 +132,7 @@ export const renderFilePicker = (): Element =>
       multiple: true,
       accept: ".js,.mjs,.cjs,.ts,.mts,.cts",
       onChange: ({ target }: { readonly target: HTMLInputElement }) => {
-        void deployAll([...target.files ?? []])
+        deployAll([...target.files ?? []])
         target.value = ""
       }
     }),

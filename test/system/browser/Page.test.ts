@@ -94,6 +94,17 @@ describe("the dashboard", () => {
     await page.close()
   })
 
+  it("deploys a file that is dropped while its previous version is still deploying", async () => {
+    const page = await unlocked()
+    const slowly = "await new Promise((resolve) => setTimeout(resolve, 1000))"
+    await Visit.drop(page, "edited.js", `${slowly}\nexport default () => new Response("first")`)
+    await Visit.drop(page, "edited.js", `export default () => new Response("second")`)
+    await page.shows("Replace edited?")
+    await Visit.answer(page, "Replace")
+    await until("the edited file answers", async () => (await node.call("/function/edited")).body === "second")
+    await page.close()
+  })
+
   it("shows a canary's traffic share and promotes it or rolls it back", async () => {
     const [former, next] = ["former", "next"].map((text) => `export default () => new Response("${text}")`)
     const steps = { rollout: { shares: [10, 50], byHand: true } }
