@@ -125,13 +125,11 @@ const carryOut = Effect.fnUntraced(function*(job: Job & { readonly flags: Flags 
 })
 
 /** A dry run also serves to verify a backup, so it prints the error that the restore would end with, and succeeds. */
-const orPredict = ({ dryRun }: Flags, check: Effect.Effect<void, CommandError>) =>
-  Effect.catchIf(
-    check,
-    () => dryRun,
-    (error) =>
-      Session.use((_) => _.printError(`shoal: warning: without --dry-run, this command stops:\n${render(error)}\n`))
-  )
+const orPredict = ({ dryRun }: Flags, outcome: string, check: Effect.Effect<void, CommandError>) =>
+  Effect.catchIf(check, () => dryRun, (error) => {
+    const text = `shoal: warning: without --dry-run, this command ${outcome}:\n${render(error)}\n`
+    return Session.use((_) => _.printError(text))
+  })
 
 /** Fails if a function or a database was left alone. */
 const checkConflicts = Effect.fnUntraced(function*(
@@ -139,28 +137,29 @@ const checkConflicts = Effect.fnUntraced(function*(
   { functions, namespaces, volumes }: Results,
   answer: Readonly<Record<string, unknown>>
 ): Effect.fn.Return<void, CommandError> {
+  const causes: Array<string> = []
+  const remedies: Array<string> = []
+
   const conflicts = functions.filter(({ outcome }) => outcome === "conflict").map(({ name }) => name)
   if (conflicts.length > 0 && keepCode !== true) {
-    return yield* new CommandError({
-      reason: "conflict",
-      message: `did not restore ${BackupFile.list(conflicts)}: already deployed with a different version`,
-      remedy: "Pass --overwrite to switch to the version in the backup." +
-        ([...volumes, ...namespaces].some(({ outcome }) => outcome === "skipped for the conflict")
-          ? " To restore only the data, pass --keep-code."
-          : ""),
-      answer
-    })
+    causes.push(`did not restore ${BackupFile.list(conflicts)}: already deployed with a different version`)
+    remedies.push("Pass --overwrite to switch to the version in the backup.")
+    const hasData = [...volumes, ...namespaces].some(({ outcome }) => outcome === "skipped for the conflict")
+    if (hasData) remedies.push("To restore only the data, pass --keep-code.")
   }
 
   const kept = namespaces.filter(({ outcome }) => outcome === "kept the existing database").map(({ target }) => target)
-  if (kept.length === 0) return
-  return yield* new CommandError({
-    reason: "conflict",
-    message: `did not restore ${BackupFile.list(kept)}: a database that has other rows is never merged`,
-    remedy: "Everything else was restored. To replace every row, pass --namespace NAME --overwrite-keys. " +
-      "To restore a database beside the live one, pass --namespace NAME=sql.NEW.",
-    answer
-  })
+  if (kept.length > 0) {
+    causes.push(`did not restore ${BackupFile.list(kept)}: a database that has other rows is never merged`)
+    remedies.push(
+      "To replace every row, pass --namespace NAME --overwrite-keys.",
+      "To restore a database beside the live one, pass --namespace NAME=sql.NEW."
+    )
+  }
+
+  if (causes.length === 0) return
+  const remedy = ["This affects nothing else in the backup.", ...remedies].join(" ")
+  return yield* new CommandError({ reason: "conflict", message: causes.join("; "), remedy, answer })
 })
 
 const conclude = Effect.fnUntraced(function*(
@@ -192,7 +191,7 @@ const conclude = Effect.fnUntraced(function*(
     backups,
     ...toSetUp.length > 0 && { toSetUp }
   }
-  yield* orPredict(flags, checkConflicts(flags, done, result))
+  yield* orPredict(flags, "restores the rest, and then fails", checkConflicts(flags, done, result))
 
   const written = pluralize(namespaces.filter(RestoreSteps.isWritten).length, "namespace")
   const changed = pluralize(functions.filter(RestoreSteps.isWritten).length, "function") +
@@ -223,7 +222,7 @@ export const restore = Effect.fn("Restore.restore")(function*(given: Flags) {
   const plan = RestoreSteps.noResults()
   yield* Progress.unless(json, () => `comparing: ${plan.functions.length} functions`, RestoreSteps.preview(job, plan))
   const keyWarnings = yield* RestoreKeys.preview(job, plan)
-  yield* orPredict(flags, RestoreGuard.check(job, plan, doubt))
+  yield* orPredict(flags, "stops", RestoreGuard.check(job, plan, doubt))
   if (dryRun) yield* Progress.unless(json, "comparing databases", RestoreKeys.tryDatabases(job, plan))
 
   if (!json) yield* printError(renderPlan(job, plan))

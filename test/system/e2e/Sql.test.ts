@@ -120,7 +120,9 @@ it("exports a dump that it can import, under both of the command's names", async
 /** The dry run of a restore that fails prints its error. */
 const expectPrediction = async (restore: ReadonlyArray<string>) => {
   const { code, stderr } = await site.attempt([...restore, "--dry-run"])
-  const [, predicted = "no prediction"] = stderr.split("without --dry-run, this command stops:\n")
+  const [, predicted = "no prediction"] = stderr.split(
+    "without --dry-run, this command restores the rest, and then fails:\n"
+  )
   expect(code).toBe(0)
   expect(await fail(...restore)).toContain(predicted.trim())
 }
