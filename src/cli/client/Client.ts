@@ -112,10 +112,11 @@ export const read = (
 
 const warned = new WeakMap<Session["Service"], Set<string>>()
 
-/** The ways in which a change fell short, by the header that reports each. */
+/** The ways in which a response fell short, by the header that reports each. */
 const shortfalls: Readonly<Record<string, (value: string) => string>> = {
   "x-shoal-copies": (value) =>
     `the change is stored on only ${value.replace("/", " of ")} disks; run \`shoal doctor\` to find out why`,
+  "x-shoal-partial": () => "a node is unreachable, and may have other jobs, or run those that are cancelled here",
   "x-shoal-unconfirmed": (nodes) => `${nodes} did not confirm the change, and will apply it once reachable`
 }
 

@@ -154,8 +154,9 @@ const actions = {
 
 type Action = keyof typeof actions
 
-/** Applies the action to all of a function's eligible jobs, and returns how many changed. The list is paged through
- * once, from newest to oldest, so a retried job that fails again is not retried a second time. */
+/** Applies the action to all of a function's eligible jobs. Returns how many changed, and whether a node was out of
+ * reach. The list is paged through once, from newest to oldest, so a retried job that fails again is not retried a
+ * second time. */
 const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name: string | undefined) {
   if (name !== undefined && !Schema.is(FunctionName)(name)) {
     return yield* new UsageError({ message: `--all: "${name}" is not a function name` })
@@ -163,27 +164,31 @@ const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name:
   const session = yield* Session
   const { filter, route } = actions[action]
   let refused: { readonly count: number; readonly message: string } | undefined
+  let count = 0
+  let isPartial = false
   const changeOne = Effect.fnUntraced(function*({ id }: JobSchemas.Job) {
     const request = AdminRequest.make(route, { params: { id } })
     const reply = yield* Client.call(server, request)
-    const changed = Effect.as(Client.ensureSuccess(server, request, reply), 1)
-    if (reply.status !== 409) return yield* changed
-
-    // The job belongs to a workflow, or its state changed after it was listed.
-    return yield* Effect.catch(changed, ({ message }) =>
-      Effect.sync(() => {
-        refused = { count: (refused?.count ?? 0) + 1, message }
-        return 0
-      }))
+    const error = yield* Effect.match(Client.ensureSuccess(server, request, reply), {
+      onSuccess: () => undefined,
+      onFailure: (error) => error
+    })
+    if (error === undefined || error.answer?.["isCancelledHere"] === true) {
+      count++
+      isPartial ||= error !== undefined
+    } else if (reply.status === 409) {
+      // The job belongs to a workflow, or its state changed after it was listed.
+      refused = { count: (refused?.count ?? 0) + 1, message: error.message }
+    } else return yield* error
   })
-  let count = 0
   for (let after: string | undefined;;) {
     const request = AdminRequest.make("GET /system/jobs", {
       query: { function: name, ...filter, limit: maxListed, after }
     })
     const reply = yield* Client.call(server, request)
     const jobs = yield* (yield* AdminClient.parse(server, request, reply)).read(Listing)
-    for (const changed of yield* Effect.forEach(jobs, changeOne, { concurrency: 8 })) count += changed
+    isPartial ||= reply.headers["x-shoal-partial"] !== undefined
+    yield* Effect.forEach(jobs, changeOne, { concurrency: 8, discard: true })
     const next = reply.headers["x-shoal-next"]
     if (next === undefined) break
     after = decodeURIComponent(String(next))
@@ -191,7 +196,7 @@ const changeAll = Effect.fnUntraced(function*(server: URL, action: Action, name:
   }
 
   if (refused !== undefined) yield* session.printError(`shoal: skipped ${refused.count}: ${refused.message}\n`)
-  return count
+  return { count, isPartial }
 })
 
 export const change = Effect.fn("Jobs.change")(function*(
@@ -201,12 +206,18 @@ export const change = Effect.fn("Jobs.change")(function*(
   const server = yield* AdminClient.server(flags)
   const { done, route, selects } = actions[action]
   if (flags.all) {
-    const count = yield* changeAll(server, action, flags.id)
-    return yield* Inspect.report(
-      flags,
-      { function: flags.id ?? null, count },
-      `${done} ${count} ${selects} ${count === 1 ? "job" : "jobs"}`
-    )
+    const { count, isPartial } = yield* changeAll(server, action, flags.id)
+    const answer = { function: flags.id ?? null, count }
+    const summary = `${done} ${count} ${selects} ${count === 1 ? "job" : "jobs"}`
+    if (action !== "cancel" || !isPartial) return yield* Inspect.report(flags, answer, summary)
+
+    return yield* new CommandError({
+      reason: "unavailable",
+      message: `${summary} here, but the function's jobs may still run on a node that is unreachable`,
+      remedy: "Find that node with `shoal members`, and run this command there too, or again once the node is back. " +
+        "If it is gone for good, run `shoal forget NAME`.",
+      answer
+    })
   }
   if (flags.id === undefined) return yield* new UsageError({ message: "pass a job ID, or --all for every held job" })
   const params = yield* paramsOf(flags.id)

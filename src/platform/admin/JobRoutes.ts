@@ -92,12 +92,10 @@ const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "canc
   }
 
   const { changed, isUnconfirmed, job } = yield* orNoJob(id, store[action](id))
-  // A client repeats the request after this error, and must not be told then that the job is cancelled for certain.
-  const wasIdle = changed ? found.state === "waiting" : job.state === "cancelled"
-  if (action === "cancel" && isUnconfirmed === true && wasIdle && found.held !== true) {
-    return yield* AdminError.unavailable(
-      `job ${id} is cancelled here, but may still run on a node that is unreachable: cancel it there too`
-    )
+  if (action === "cancel" && isUnconfirmed === true) {
+    const message = `job ${id} is cancelled here, but may still run on a node that is unreachable: ` +
+      "find that node with `shoal members`, and cancel the job there too"
+    return yield* AdminError.of("unavailable", message, { more: { isCancelledHere: true } })
   }
   if (changed) return JobView.summarize(job)
   return yield* AdminError.of("job-state", `cannot ${action} job ${job.id} because its state is "${job.state}"`)
@@ -123,7 +121,9 @@ export const make = (store: Store, functions: Functions): Handlers => ({
     // The cursor must also pass the jobs that a node of 0.11.0 should not have sent, so a page can be short.
     const last = found[filter.limit - 1]
     const items = found.filter(({ queue }) => queues?.includes(queue) !== false)
-    return yield* AdminResponse.page({ items, next: last && `${last.createdAt}_${last.id}` }, JobView.summarize)
+    const headers = (yield* store.isPartial) ? { "X-Shoal-Partial": "true" } : undefined
+    const next = last && `${last.createdAt}_${last.id}`
+    return yield* AdminResponse.page({ items, next }, JobView.summarize, headers)
   }),
   "jobs.get": (request) => Effect.map(find(store, request), JobView.detail),
   "jobs.retry": (request) => change(store, "retry", request),

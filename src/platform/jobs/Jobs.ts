@@ -66,9 +66,9 @@ const cancel = Effect.fnUntraced(function*(
   }
 
   const change = Option.getOrUndefined(yield* store.cancel(id))
+  if (change?.isUnconfirmed === true) return { state: "running" }
   if (change?.changed !== true) return { state: change?.job.state ?? null }
-  const mayRun = change.job.attempts > before.attempts || (before.state === "waiting" && change.isUnconfirmed === true)
-  return { state: mayRun ? "running" : before.state }
+  return { state: change.job.attempts > before.attempts ? "running" : before.state }
 })
 
 /** Runs one attempt of a job. */

@@ -118,7 +118,12 @@ export const services = (cluster: CatalogCluster, node: string, overrides: Overr
   Layer.mergeAll(
     overrides.certificates ?? Layer.mock(Certificates)({ list: Effect.succeed([]) }),
     overrides.jobs ??
-      Layer.mock(JobStore)({ kind: "embedded", counts: () => Effect.succeed([]), list: () => Effect.succeed([]) }),
+      Layer.mock(JobStore)({
+        kind: "embedded",
+        counts: () => Effect.succeed([]),
+        list: () => Effect.succeed([]),
+        isPartial: Effect.succeed(false)
+      }),
     overrides.placer ?? IdlePlacer.layer(),
     overrides.secrets ?? Layer.mock(Secrets)({ list: Effect.succeed([]), require: () => Effect.void }),
     membership,

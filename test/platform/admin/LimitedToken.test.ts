@@ -222,6 +222,7 @@ const setUp = async () => {
   const job = { id: "bank-1", queue: "bank", state: "dead", attempts: 1, createdAt: 0, updatedAt: 0, runAt: 0 } as const
   const jobs = Layer.mock(JobStore)({
     kind: "embedded",
+    isPartial: Effect.succeed(false),
     counts: () => Effect.succeed([{ queue: "bank", waiting: 0, running: 0, succeeded: 0, dead: 1, cancelled: 0 }]),
     list: () => Effect.succeed([job]),
     get: (id) => Effect.succeed(id === job.id ? Option.some({ ...job, element: {} }) : Option.none())

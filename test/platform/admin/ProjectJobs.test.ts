@@ -16,6 +16,7 @@ describe.each([false, true])("a project's jobs, if the store ignores the selecti
   const ledger = new Ledger.Ledger(JobTable.makeMemory(), { ...Ledger.defaultLimits, self: "a" })
   const jobs = Layer.mock(JobStore)({
     kind: "embedded",
+    isPartial: Effect.succeed(false),
     counts: () => Effect.sync(() => ledger.counts([`["a"]`])),
     list: ({ queues, ...filter }) =>
       Effect.sync(() =>

@@ -154,6 +154,38 @@ it("enforces an explicit concurrency limit across the cluster, and outlives the 
   expect(await run(0, "jobs")).toMatch(/serial +0 +0 +3 +1 +1/)
 })
 
+it("never reports success for a cancellation that frozen nodes have missed, however often it is repeated", async () => {
+  await deploy("later")
+  const node = cluster.node("n2")
+  const ids: Array<string> = []
+  while (ids.length < 22) ids.push(await enqueue(node, "later", "", { "x-shoal-delay": "1h" }))
+  const [byId = "", byDelete = ""] = ids
+
+  const frozen = [cluster.node("n1"), cluster.node("n3")]
+  for (const each of frozen) each.kill("SIGSTOP")
+  try {
+    await waitUntil("the others have failed", async () => {
+      return JSON.parse(await run(0, "members", "--status", "dead", "--json")).length === 2
+    })
+    for (const count of [20, 0]) {
+      expect(await run(1, "jobs", "cancel", byId)).toContain("is cancelled here, but may still run")
+      const { body } = await node.call(`/async-function/later/${byDelete}`, { method: "DELETE" })
+      expect(JSON.parse(body)).toMatchObject({ state: "running" })
+      expect(await run(1, "jobs", "cancel", "later", "--all")).toContain(`cancelled ${count} waiting jobs here, but`)
+    }
+    expect(await run(0, "jobs", "list", "later")).toContain("a node is unreachable")
+  } finally {
+    for (const each of frozen) each.kill("SIGCONT")
+  }
+
+  await cluster.settled(3)
+  for (const id of ids) await reaches(id, "cancelled")
+  await waitUntil("the cancellation is sure", async () => {
+    const { code, stderr } = await shoal(["jobs", "cancel", "later", "--all", "--server", node.http])
+    return code === 0 && stderr === ""
+  })
+})
+
 it("frees the concurrency permit of a node that crashes", async () => {
   await deploy("single", "--job-concurrency", "1")
   const master = await cluster.settled(3)

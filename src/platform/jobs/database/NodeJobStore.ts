@@ -61,6 +61,7 @@ export const layer = (
       cleanup: (options) => use((_) => _.cleanup(options)),
       get: (id) => use((_) => _.get(id)),
       list: (filter) => use((_) => _.list(filter)),
+      isPartial: use((_) => _.isPartial),
       retry: (id) => use((_) => _.retry(id)),
       cancel: (id) => use((_) => _.cancel(id)),
       counts: (of) =>

@@ -27,7 +27,7 @@ import * as JobDisk from "./JobDisk.ts"
 import * as JobPeers from "./JobPeers.ts"
 import * as JobRecord from "./JobRecord.ts"
 import { JobServer } from "./JobServer.ts"
-import { JobStore, type JobStoreError, type Service } from "./JobStore.ts"
+import { type Change, JobStore, type JobStoreError, type Service } from "./JobStore.ts"
 import type { JobTable } from "./JobTable.ts"
 import * as Lookup from "./Lookup.ts"
 import * as Mandate from "./Mandate.ts"
@@ -63,17 +63,18 @@ const makeQueries = (disk: JobDisk.JobDisk, roster: Roster, repair: Repair.Repai
     const groups = (yield* stewarded).filter((group) => isWanted(JobRecord.holdersOf(group)))
     return (yield* disk.run("list", { filter: limited, groups })).map(JobRecord.toJob)
   })
-  const change = (action: "retry" | "cancel") =>
+  const change = (apply: (record: JobRecord.JobRecord) => Effect.Effect<Change | null, JobStoreError>) =>
     Effect.fnUntraced(function*(id: string) {
       const record = yield* lookup.findOrRuleOut(id, false)
-      return record === undefined ? Option.none() : Option.fromNullOr(yield* lookup.change(record, action))
+      return record === undefined ? Option.none() : Option.fromNullOr(yield* apply(record))
     })
   /** The peers of a broken node report its jobs. */
   const own = <A>(query: Effect.Effect<ReadonlyArray<A>, JobStoreError>) =>
     Effect.suspend(() => roster.condition === "broken" ? Effect.succeed([]) : query)
-  const queries: Pick<Service, "cancel" | "counts" | "get" | "list" | "retry"> = {
-    retry: change("retry"),
-    cancel: change("cancel"),
+  const queries: Pick<Service, "cancel" | "counts" | "get" | "isPartial" | "list" | "retry"> = {
+    retry: change((record) => lookup.change(record, "retry")),
+    cancel: change(lookup.cancel),
+    isPartial: lookup.isPartial,
     get: (id) =>
       Effect.map(lookup.findOrRuleOut(id, true), (found) =>
         Option.map(Option.fromUndefinedOr(found), (record) => ({

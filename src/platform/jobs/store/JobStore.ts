@@ -59,7 +59,7 @@ export interface StoredJob extends Job.Job {
 export interface Change {
   readonly job: Job.Job
   readonly changed: boolean
-  /** Whether a node that may have a copy of the job has not seen the change, and so may still run the job. */
+  /** Whether a cancelled job may still run, on a node that is out of reach. A repeated `cancel` reports that too. */
   readonly isUnconfirmed?: boolean | undefined
 }
 
@@ -76,6 +76,8 @@ export interface Service extends Base {
   readonly get: (id: string) => Effect.Effect<Option.Option<StoredJob>, JobStoreError>
   /** Lists the cluster's jobs, newest first. */
   readonly list: (filter: Job.Filter) => Effect.Effect<ReadonlyArray<Job.Job>, JobStoreError>
+  /** Whether a node is out of reach that may have jobs of its own, or other states of the listed ones. */
+  readonly isPartial: Effect.Effect<boolean, JobStoreError>
   /** Counts jobs by queue. The `node` scope is meant for metrics. It counts only the jobs that this node is responsible
    * for, so a sum over all nodes counts each job once. */
   readonly counts: (scope: "node" | "cluster") => Effect.Effect<ReadonlyArray<Job.Counts>, JobStoreError>

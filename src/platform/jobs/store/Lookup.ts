@@ -69,15 +69,21 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
     return yield* new JobStoreError({ reason: "Unavailable", message, isOutOfReach: true })
   })
 
+  /** A silent node counts before gossip declares it failed. */
+  const isPartial = Effect.map(
+    peers.hasAbsent,
+    (hasAbsent) => hasAbsent || roster.all().some((id) => roster.troubleOf(id) === "silent")
+  )
+
   const serveChange: Handlers["JobChange"] = Effect.fnUntraced(function*({ action, id }) {
     const result = yield* disk.run("change", { id, action, now: yield* Clock.currentTimeMillis })
     if (result === undefined) return null
     if (result.record.state === "waiting") onWaiting(result.record.queue)
     const { changed, record } = result
     const copies = yield* repair.secure(id)
-    // A job that has moved does not remember its former holders, so any absent node may be one of them.
+    // A job that has moved does not remember its former holders, so any unreachable node may be one of them.
     const isUnconfirmed = !record.holders.every((holder) => roster.isReached(holder)) ||
-      (record.term > 0 && (yield* peers.hasAbsent))
+      (record.term > 0 && (yield* isPartial))
     return { job: JobRecord.toJob(record), changed, copies, isUnconfirmed }
   })
 
@@ -90,6 +96,13 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
     )
   }
 
+  /** A dead or held job does not run without an operator, wherever its other copies are. */
+  const cancel = (record: Record) =>
+    Effect.map(change(record, "cancel"), (result) => {
+      const couldRun = record.state !== "dead" && !JobRecord.isHeld(record) && result?.job.state === "cancelled"
+      return result && { ...result, isUnconfirmed: couldRun && result.isUnconfirmed }
+    })
+
   /** Waits until the existing job is fully replicated before acknowledging a duplicate, because the original request
    * may have failed partway through replication. Returns undefined if the job's steward does not have it. */
   const acknowledge = (record: Record | undefined) =>
@@ -97,7 +110,7 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
       ? Effect.map(change(record, "none"), (secured) => secured === null ? undefined : { duplicate: true })
       : Effect.succeed({ duplicate: true })
 
-  return { acknowledge, askAll, change, find, findOrRuleOut, serveChange }
+  return { acknowledge, askAll, cancel, change, find, findOrRuleOut, isPartial, serveChange }
 }
 
 export type Lookup = ReturnType<typeof make>

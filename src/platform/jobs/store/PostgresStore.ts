@@ -273,6 +273,7 @@ export const make = Effect.fnUntraced(function*(
     queues: announcer.queues,
     get: (id) => run(() => queries.get(id)),
     list: (filter) => run(() => queries.list(filter)),
+    isPartial: Effect.succeed(false),
     counts: (scope) =>
       Effect.flatMap(isReporter, (reports) => reports || scope === "cluster" ? counts : Effect.succeed([])),
     retry: change("retry"),

@@ -164,6 +164,8 @@ describe("EmbeddedStore in a cluster", () => {
     cluster.isolate(cluster.holdersOf("b").filter((id) => id !== "n1").slice(0, 1))
     cluster.world.runFor(ms)
     assert.isTrue(isUnconfirmed("b"))
+    assert.isTrue(isUnconfirmed("b"))
+    assert.isTrue(cluster.run("n1", (store) => store.isPartial))
   })
 
   it("does not report a job as unknown on a minority that has no copy of it", () => {
