@@ -7,6 +7,7 @@ import * as Target from "../../contract/protocol/Target.ts"
 import * as AdminRequest from "../../platform/api/AdminRequest.ts"
 import * as JobSchemas from "../../platform/api/JobSchemas.ts"
 import { maxListed, State } from "../../platform/jobs/store/Job.ts"
+import * as Unreached from "../../platform/jobs/Unreached.ts"
 import * as AdminClient from "../client/AdminClient.ts"
 import * as Client from "../client/Client.ts"
 import { CommandError, UsageError } from "../Failure.ts"
@@ -211,13 +212,8 @@ export const change = Effect.fn("Jobs.change")(function*(
     const summary = `${done} ${count} ${selects} ${count === 1 ? "job" : "jobs"}`
     if (action !== "cancel" || !isPartial) return yield* Inspect.report(flags, answer, summary)
 
-    return yield* new CommandError({
-      reason: "unavailable",
-      message: `${summary} here, but the function's jobs may still run on a node that is unreachable`,
-      remedy: "Find that node with `shoal members`, and run this command there too, or again once the node is back. " +
-        "If it is gone for good, run `shoal forget NAME`.",
-      answer
-    })
+    const message = Unreached.explain(`${summary} here, but the function's jobs`, `${flags.id} --all`)
+    return yield* new CommandError({ reason: "unavailable", message, answer })
   }
   if (flags.id === undefined) return yield* new UsageError({ message: "pass a job ID, or --all for every held job" })
   const params = yield* paramsOf(flags.id)

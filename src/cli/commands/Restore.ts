@@ -158,7 +158,7 @@ const checkConflicts = Effect.fnUntraced(function*(
   }
 
   if (causes.length === 0) return
-  const remedy = ["This affects nothing else in the backup.", ...remedies].join(" ")
+  const remedy = ["The table shows the result for everything else.", ...remedies].join(" ")
   return yield* new CommandError({ reason: "conflict", message: causes.join("; "), remedy, answer })
 })
 

@@ -17,6 +17,7 @@ import * as CatalogState from "../catalog/CatalogState.ts"
 import * as Job from "../jobs/store/Job.ts"
 import type { JobStore, JobStoreError } from "../jobs/store/JobStore.ts"
 import * as WorkflowJobs from "../jobs/store/WorkflowJobs.ts"
+import * as Unreached from "../jobs/Unreached.ts"
 
 type Store = JobStore["Service"]
 type Functions = Pick<Catalog["Service"], "isRemoved" | "list">
@@ -29,10 +30,13 @@ const orNoJob = <A>(id: string, lookup: Effect.Effect<Option.Option<A>, JobStore
   Effect.flatMap(lookup, Option.match({ onSome: Effect.succeed, onNone: () => Effect.fail(noJob(id)) }))
 
 /** Finds the job whose ID is in the request path. Jobs outside the token's grant appear not to exist. */
-const find = Effect.fnUntraced(function*(store: Store, { grant, params }: JobRequest) {
+const find = Effect.fnUntraced(function*(store: Store, { grant, params }: JobRequest, isCancelling = false) {
   const id = params.id.replace(/%3A/gi, ":")
-  const job = yield* orNoJob(id, store.get(id))
-  return Grant.covers(grant, "functions", job.queue) ? job : yield* noJob(id)
+  const job = Option.getOrUndefined(yield* store.get(id))
+  if (job !== undefined && Grant.covers(grant, "functions", job.queue)) return job
+
+  if (isCancelling) yield* Unreached.ruleOutJob(store, id)
+  return yield* noJob(id)
 })
 
 const parseFilter = Effect.fnUntraced(function*({ query }: RouteRequest<"jobs.list">) {
@@ -83,7 +87,7 @@ const selectQueues = Effect.fnUntraced(
 )
 
 const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "cancel", request: JobRequest) {
-  const found = yield* find(store, request)
+  const found = yield* find(store, request, action === "cancel")
   const { id } = found
   // Retrying a dead or held job lets its execution continue. Cancelling one would leave it stranded without a trace.
   const isRemedy = action === "retry" && !WorkflowJobs.isHidden(found)
@@ -93,8 +97,7 @@ const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "canc
 
   const { changed, isUnconfirmed, job } = yield* orNoJob(id, store[action](id))
   if (action === "cancel" && isUnconfirmed === true) {
-    const message = `job ${id} is cancelled here, but may still run on a node that is unreachable: ` +
-      "find that node with `shoal members`, and cancel the job there too"
+    const message = Unreached.explain(`job ${id} is cancelled here, but`, id)
     return yield* AdminError.of("unavailable", message, { more: { isCancelledHere: true } })
   }
   if (changed) return JobView.summarize(job)

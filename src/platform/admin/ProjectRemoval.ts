@@ -13,6 +13,7 @@ import * as ProgressStream from "../api/ProgressStream.ts"
 import * as ProjectSchemas from "../api/ProjectSchemas.ts"
 import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
+import * as Unreached from "../jobs/Unreached.ts"
 import { Kv } from "../kv/Kv.ts"
 import * as NamespaceLimits from "../kv/NamespaceLimits.ts"
 import { Placer } from "../placement/Placer.ts"
@@ -163,6 +164,9 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
 
   const closed = owner.preview === undefined ? yield* closeProject(record) : yield* closePreview(record, absent)
   yield* Effect.annotateLogs(Effect.logInfo("a project or a preview was removed"), identity)
+  if (cancelsJobs && owner.preview === undefined) {
+    yield* Unreached.ruleOut(yield* JobStore, `${owner.name} is gone here, but its functions' jobs`, "FUNCTION --all")
+  }
   return {
     ...nothing,
     removed: true,

@@ -42,6 +42,12 @@ const askToReplace = async (name: string): Promise<Question | undefined> => {
   return { title: `Replace ${name}?`, lines: lines.map(Text.sanitize), yes: "Replace" }
 }
 
+/** A browser refuses to read a file that has changed since it was chosen. */
+const read = (file: File): Promise<string> =>
+  file.bytes().then((bytes) => bytes.toBase64(), () => {
+    throw new Client.RequestError(400, `${file.name} has changed or cannot be read. Choose it again.`)
+  })
+
 const deploy = (file: File, label = "Deploy"): Action.Action => {
   const service = Text.functionName(file.name)
   let takeOver = false
@@ -56,7 +62,7 @@ const deploy = (file: File, label = "Deploy"): Action.Action => {
     },
     run: async () => {
       const typescript = /\.[cm]?ts$/.test(file.name) || undefined
-      const payload = { service, bundle: (await file.bytes()).toBase64(), typescript, isNameDerived: true, takeOver }
+      const payload = { service, bundle: await read(file), typescript, isNameDerived: true, takeOver }
       const { kept = [] } = await Client.send("POST /system/functions", { payload })
       const isElsewhere = !takeOver && shown?.current !== undefined
       return {

@@ -19,6 +19,7 @@ import * as JobPermits from "./JobPermits.ts"
 import type * as JobRunner from "./JobRunner.ts"
 import { JobStore, type JobStoreError } from "./store/JobStore.ts"
 import * as WorkflowJobs from "./store/WorkflowJobs.ts"
+import * as Unreached from "./Unreached.ts"
 
 export interface NewJob {
   /** Becomes the job's call ID, so it is limited to 128 characters that are safe in logs and URLs. */
@@ -57,7 +58,7 @@ const cancel = Effect.fnUntraced(function*(
   { function: name, id, isFromInstance }: JobLink.Cancellation
 ): Effect.fn.Return<JobLink.Cancelled | JobLink.Forbidden, JobStoreError> {
   const before = Option.getOrUndefined(yield* store.get(id))
-  if (before?.queue !== name) return { state: null }
+  if (before?.queue !== name) return yield* Effect.as(Unreached.ruleOutJob(store, id), { state: null })
 
   // An engine cancels only a timer that has not fired. Until then, nothing reveals the job's ID to other code.
   if (WorkflowJobs.isOne(before)) {

@@ -197,3 +197,19 @@ it("frees the concurrency permit of a node that crashes", async () => {
   await waitUntil("another node runs the job", async () => held.length === 2)
   for (const response of held) response.end()
 })
+
+it("does not rule out that the crashed node has jobs of its own", async () => {
+  const node = cluster.node("n3")
+  const unknown = (await enqueue(node, "work")).replace(/.{4}$/, "none")
+  expect((await node.call(`/async-function/work/${unknown}`, { method: "DELETE" })).status).toBe(503)
+
+  const commands = [
+    ["jobs", "cancel", unknown],
+    ["jobs", "cancel", "work", "--all"],
+    ["remove", "work", "--cancel-jobs"]
+  ]
+  for (const command of [...commands, ...commands]) {
+    const { code, stderr } = await shoal([...command, "--server", node.http])
+    expect([code, stderr]).toEqual([1, expect.stringContaining("may still run on a node that is unreachable")])
+  }
+})

@@ -168,6 +168,14 @@ describe("EmbeddedStore in a cluster", () => {
     assert.isTrue(cluster.run("n1", (store) => store.isPartial))
   })
 
+  it("knows that a listing is partial as soon as a node refuses its request", () => {
+    const cluster = start(3)
+    const isPartial = () => cluster.run("n1", (store) => Effect.andThen(store.list({ limit: 1 }), store.isPartial))
+    assert.isFalse(isPartial())
+    cluster.kill("n3")
+    assert.isTrue(isPartial())
+  })
+
   it("does not report a job as unknown on a minority that has no copy of it", () => {
     const cluster = start(5)
     cluster.run("n1", (store) => store.enqueue(job("a", hour)))
