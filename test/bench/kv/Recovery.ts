@@ -59,8 +59,18 @@ const bringBack = async (signal: "SIGSTOP" | "SIGKILL", entry: string): Promise<
 
 const valuePath = (key: string): string => `/system/kv/value?namespace=bench&key=${key}`
 
-const put = (node: number, key: string): Promise<unknown> =>
-  waitUntil("a write succeeds", async () => (await Fleet.admin(node, valuePath(key), "1", "PUT")).status === 200)
+const tryPut = async (node: number, key: string): Promise<boolean> =>
+  (await Fleet.admin(node, valuePath(key), "1", "PUT")).status === 200
+
+const put = (node: number, key: string): Promise<unknown> => waitUntil("a write succeeds", () => tryPut(node, key))
+
+/** Only the tiebreaker's side of a partition writes, until an operator recovers the other. */
+const diverge = (node: number): Promise<unknown> =>
+  waitUntil("both sides write", async () => {
+    if (await tryPut(node, `side${node}`)) return true
+    await Fleet.admin(node, "/system/kv/recover", "", "POST")
+    return false
+  })
 
 /** Returns the seconds from the start of the processes to the first read. */
 const startCold = (entry: string): Promise<number> =>
@@ -79,6 +89,7 @@ const setPartition = (action: "-A" | "-D"): void => {
 /** Returns the seconds of the slowest write while two sides merge. */
 const merge = async (): Promise<number> => {
   setPartition("-A")
+  await Promise.all(pair.map(diverge))
   for (let key = 0; key < mergedKeys; key += 2) await Promise.all(pair.map((node) => put(node, `side${key + node}`)))
   setPartition("-D")
 

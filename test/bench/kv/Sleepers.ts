@@ -24,11 +24,15 @@ const startAll = async (from: number, to: number): Promise<void> => {
     const reply = await Fleet.request(0, `/function/flows/${at}/${Math.min(to, at + batchSize)}`, "")
     if (reply.status !== 200) throw new Error(Fleet.describe(reply))
   }
-  const isAsleep = ({ count, state }: Count): boolean => state === "waiting" && count === to
-  await waitUntil("they sleep", async () => {
-    await sleep(1000)
-    return (await Store.inspect<ReadonlyArray<Count>>(0, "/system/workflows")).some(isAsleep)
-  }, 1_800_000)
+  // The whole backlog can take longer than one wait may last.
+  for (let asleep = from; asleep < to;) {
+    const before = asleep
+    asleep = await waitUntil(`more than ${before} sleep`, async () => {
+      await sleep(1000)
+      const counts = await Store.inspect<ReadonlyArray<Count>>(0, "/system/workflows")
+      return counts.find(({ count, state }) => state === "waiting" && count > before)?.count
+    })
+  }
   await waitUntil("no instance is warm", async () => await sleep(1000, true) && await Fleet.countWarm() === 0)
 }
 
