@@ -116,7 +116,7 @@ const warned = new WeakMap<Session["Service"], Set<string>>()
 const shortfalls: Readonly<Record<string, (value: string) => string>> = {
   "x-shoal-copies": (value) =>
     `the change is stored on only ${value.replace("/", " of ")} disks; run \`shoal doctor\` to find out why`,
-  "x-shoal-partial": () => "a node is unreachable, and may have other jobs, or run those that are cancelled here",
+  "x-shoal-partial": () => "a node is unreachable, so the list of jobs may be incomplete or out of date",
   "x-shoal-unconfirmed": (nodes) => `${nodes} did not confirm the change, and will apply it once reachable`
 }
 

@@ -158,8 +158,7 @@ const checkConflicts = Effect.fnUntraced(function*(
   }
 
   if (causes.length === 0) return
-  const remedy = ["The table shows the result for everything else.", ...remedies].join(" ")
-  return yield* new CommandError({ reason: "conflict", message: causes.join("; "), remedy, answer })
+  return yield* new CommandError({ reason: "conflict", message: causes.join("; "), remedy: remedies.join(" "), answer })
 })
 
 const conclude = Effect.fnUntraced(function*(

@@ -165,7 +165,7 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
   const closed = owner.preview === undefined ? yield* closeProject(record) : yield* closePreview(record, absent)
   yield* Effect.annotateLogs(Effect.logInfo("a project or a preview was removed"), identity)
   if (cancelsJobs && owner.preview === undefined) {
-    yield* Unreached.ruleOut(yield* JobStore, `${owner.name} is gone here, but its functions' jobs`, "FUNCTION --all")
+    yield* Unreached.ruleOut(yield* JobStore, `${owner.name} was removed, but its jobs`, "FUNCTION --all")
   }
   return {
     ...nothing,

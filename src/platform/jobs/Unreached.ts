@@ -2,7 +2,7 @@
 import * as Effect from "effect/Effect"
 import { type JobStore, JobStoreError } from "./store/JobStore.ts"
 
-/** `subject` leads up to the jobs, and `command` cancels them. */
+/** `subject` begins the sentence, and `command` has the arguments that cancel the jobs. */
 export const explain = (subject: string, command: string): string =>
   `${subject} may still run on a node that is unreachable. Run \`shoal jobs cancel ${command}\` there, ` +
   "or anywhere once it is back. If it is gone for good, run `shoal forget NAME`"

@@ -69,10 +69,10 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
     return yield* new JobStoreError({ reason: "Unavailable", message, isOutOfReach: true })
   })
 
-  /** A node that has failed a request counts before gossip declares it failed. A broken one runs no jobs. */
+  /** A failed request reveals an unreachable node sooner than gossip does. */
   const isPartial = Effect.map(
     peers.hasAbsent,
-    (hasAbsent) => hasAbsent || roster.all().some((id) => !roster.isReached(id) && roster.troubleOf(id) !== "broken")
+    (hasAbsent) => hasAbsent || roster.all().some((id) => roster.mayBeCutOff(id))
   )
 
   const serveChange: Handlers["JobChange"] = Effect.fnUntraced(function*({ action, id }) {

@@ -178,6 +178,11 @@ export class Roster {
     return this.isLive(id) && this.troubleOf(id) !== "silent"
   }
 
+  /** Whether a member has stopped responding, and may still be running jobs. A node with a broken disk runs none. */
+  mayBeCutOff(id: string): boolean {
+    return !this.isReached(id) && this.troubleOf(id) !== "broken"
+  }
+
   /** Whether gossip lists a node as running. */
   isMember(id: string): boolean {
     return id === this.self || this.#peers.has(id)

@@ -65,8 +65,7 @@ export const contenders = Effect.fnUntraced(
     if (plan._tag !== "Move") return []
 
     const hasAbsent = yield* peers.hasAbsent
-    const mayBeCutOff = (id: string): boolean =>
-      roster.isMember(id) ? !roster.isReached(id) && roster.troubleOf(id) !== "broken" : hasAbsent
+    const mayBeCutOff = (id: string): boolean => roster.isMember(id) ? roster.mayBeCutOff(id) : hasAbsent
     const replaced = holders.filter((id) => !plan.holders.includes(id) && mayBeCutOff(id))
     return replaced.length === 0 || (yield* hasMandate) ? [] : replaced
   }
