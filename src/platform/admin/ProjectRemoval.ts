@@ -2,6 +2,7 @@
  * removal can be repeated. A project's removal is a step in its history, which a rollback undoes. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
+import * as Number from "effect/Number"
 import type { Manifest } from "../../contract/Manifest.ts"
 import type { Grant } from "../../contract/protocol/Grant.ts"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
@@ -108,6 +109,21 @@ const closeProject = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRe
   return { warnings: [], formerRevision: ProjectRecord.current(record) }
 })
 
+/** Cancels the jobs of the selected functions that are not deployed, and returns their number. */
+const cancelJobsOf = Effect.fnUntraced(function*(isSelected: (name: string) => boolean) {
+  const deployed = new Set<string>((yield* Projects.liveVersions).map(({ name }) => name))
+  const queues = (yield* (yield* JobStore).counts("cluster")).map(({ queue }) => queue)
+    .filter((queue) => isSelected(queue) && !deployed.has(queue))
+  return Number.sumAll(yield* Effect.forEach(queues, FunctionRemoval.cancelJobs))
+})
+
+/** The removal's log names the functions that every attempt has taken, so the cancellation can be repeated. */
+const cancelProjectJobs = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord) {
+  const log = yield* ProjectPages.readOutline(record, record.revisions.at(-1)?.pages ?? [])
+  const names = new Set<string>(log.map(({ name }) => name))
+  return yield* cancelJobsOf((name) => names.has(name))
+})
+
 const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRecord, cancelsJobs: boolean) {
   const { owner } = found
   const members = yield* Projects.membersOf(owner)
@@ -123,7 +139,10 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
     warnings: []
   }
   const isGone = found.isRemoved || ProjectRecord.removedAt(found) !== undefined
-  if (isGone && functions.length === 0) return nothing
+  const cancelsProjectJobs = cancelsJobs && owner.preview === undefined
+  if (isGone && functions.length === 0) {
+    return { ...nothing, cancelledJobs: cancelsProjectJobs ? yield* cancelProjectJobs(found) : 0 }
+  }
 
   // A restored preview has no record yet.
   const { isRemoved: _, ...present } = found
@@ -137,12 +156,7 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
     ProjectNames.isSame(ProjectNames.previewOf(name), owner) && !deployed.has(name)
   const absent = owner.preview === undefined ? [] : yield* awaitWriters(members, isOwn)
 
-  const queues = (yield* (yield* JobStore).counts("cluster")).map(({ queue }) => queue)
-    .filter((queue) => isOwn(queue) || (cancelsJobs && functions.includes(queue)))
-  const cancelledJobs = (yield* Effect.forEach(queues, FunctionRemoval.cancelJobs)).reduce(
-    (sum, count) => sum + count,
-    0
-  )
+  const cancelledJobs = yield* cancelsProjectJobs ? cancelProjectJobs(record) : cancelJobsOf(isOwn)
   warnings.push(...yield* FunctionRemoval.warnOfJobs(functions))
 
   const stored = owner.preview === undefined
@@ -164,9 +178,6 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
 
   const closed = owner.preview === undefined ? yield* closeProject(record) : yield* closePreview(record, absent)
   yield* Effect.annotateLogs(Effect.logInfo("a project or a preview was removed"), identity)
-  if (cancelsJobs && owner.preview === undefined) {
-    yield* Unreached.ruleOut(yield* JobStore, `${owner.name} was removed, but its jobs`, "FUNCTION --all")
-  }
   return {
     ...nothing,
     removed: true,
@@ -192,7 +203,12 @@ export const remove = Effect.fnUntraced(
     if (owner.preview === undefined && startEmpty !== true) {
       yield* WorkflowGuard.checkRemovals((yield* Projects.membersOf(owner)).map(({ name }) => name))
     }
-    return yield* removeLocked(record, cancelJobs)
+
+    const removed = yield* removeLocked(record, cancelJobs)
+    if (cancelJobs && owner.preview === undefined) {
+      yield* Unreached.ruleOut(yield* JobStore, `${owner.name} is no longer deployed, but its jobs`, "FUNCTION --all")
+    }
+    return removed
   },
   Effect.scoped
 )
