@@ -212,7 +212,7 @@ export const change = Effect.fn("Jobs.change")(function*(
     const summary = `${done} ${count} ${selects} ${count === 1 ? "job" : "jobs"}`
     if (action !== "cancel" || !isPartial) return yield* Inspect.report(flags, answer, summary)
 
-    const message = Unreached.explain(`${summary} here, but the function's jobs`, `${flags.id} --all`)
+    const message = Unreached.explain(`${summary} here, but the function's jobs`)
     return yield* new CommandError({ reason: "unavailable", message, answer })
   }
   if (flags.id === undefined) return yield* new UsageError({ message: "pass a job ID, or --all for every held job" })

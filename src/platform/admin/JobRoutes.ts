@@ -97,7 +97,7 @@ const change = Effect.fnUntraced(function*(store: Store, action: "retry" | "canc
 
   const { changed, isUnconfirmed, job } = yield* orNoJob(id, store[action](id))
   if (action === "cancel" && isUnconfirmed === true) {
-    const message = Unreached.explain(`job ${id} is cancelled here, but`, id)
+    const message = Unreached.explain(`job ${id} is cancelled here, but`)
     return yield* AdminError.of("unavailable", message, { more: { isCancelledHere: true } })
   }
   if (changed) return JobView.summarize(job)

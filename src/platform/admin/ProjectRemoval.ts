@@ -117,12 +117,18 @@ const cancelJobsOf = Effect.fnUntraced(function*(isSelected: (name: string) => b
   return Number.sumAll(yield* Effect.forEach(queues, FunctionRemoval.cancelJobs))
 })
 
-/** The removal's log names the functions that every attempt has taken, so the cancellation can be repeated. */
-const cancelProjectJobs = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRecord) {
-  const log = yield* ProjectPages.readOutline(record, record.revisions.at(-1)?.pages ?? [])
-  const names = new Set<string>(log.map(({ name }) => name))
-  return yield* cancelJobsOf((name) => names.has(name))
-})
+/** Also covers every function that a rollback can bring back, such as those that an earlier attempt removed. */
+const cancelProjectJobs = Effect.fnUntraced(
+  function*(record: ProjectRecord.ProjectRecord, members: ReadonlyArray<string>) {
+    const names = new Set(members)
+    for (const { before } of yield* ProjectPages.read(record, ProjectPages.usedBy(record))) {
+      if (typeof before !== "string" && ProjectNames.isSame(before.options?.project, record.owner)) {
+        names.add(before.name)
+      }
+    }
+    return yield* cancelJobsOf((name) => names.has(name))
+  }
+)
 
 const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRecord, cancelsJobs: boolean) {
   const { owner } = found
@@ -141,7 +147,7 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
   const isGone = found.isRemoved || ProjectRecord.removedAt(found) !== undefined
   const cancelsProjectJobs = cancelsJobs && owner.preview === undefined
   if (isGone && functions.length === 0) {
-    return { ...nothing, cancelledJobs: cancelsProjectJobs ? yield* cancelProjectJobs(found) : 0 }
+    return { ...nothing, cancelledJobs: cancelsProjectJobs ? yield* cancelProjectJobs(found, functions) : 0 }
   }
 
   // A restored preview has no record yet.
@@ -156,7 +162,7 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
     ProjectNames.isSame(ProjectNames.previewOf(name), owner) && !deployed.has(name)
   const absent = owner.preview === undefined ? [] : yield* awaitWriters(members, isOwn)
 
-  const cancelledJobs = yield* cancelsProjectJobs ? cancelProjectJobs(record) : cancelJobsOf(isOwn)
+  const cancelledJobs = yield* cancelsProjectJobs ? cancelProjectJobs(record, functions) : cancelJobsOf(isOwn)
   warnings.push(...yield* FunctionRemoval.warnOfJobs(functions))
 
   const stored = owner.preview === undefined
@@ -205,8 +211,8 @@ export const remove = Effect.fnUntraced(
     }
 
     const removed = yield* removeLocked(record, cancelJobs)
-    if (cancelJobs && owner.preview === undefined) {
-      yield* Unreached.ruleOut(yield* JobStore, `${owner.name} is no longer deployed, but its jobs`, "FUNCTION --all")
+    if (cancelJobs) {
+      yield* Unreached.ruleOut(yield* JobStore, `${ProjectNames.describe(owner)} is not deployed here, but its jobs`)
     }
     return removed
   },

@@ -79,6 +79,29 @@ describe("removing a project with its jobs", () => {
     expect(waiting()).toEqual(["bank", "mail"])
   })
 
+  it("covers every function that a rollback can bring back, but no namesake of one", () => {
+    const { ask, deploy, deployAlone, enqueue, remove, waiting } = make()
+    deploy({ cart: "1", mail: "1", pay: "1" })
+    remove(false)
+    deploy({ cart: "2" })
+    deployAlone("pay", "other")
+    enqueue("pay")
+    ask("b", "DELETE", "/system/functions", { functionName: "pay" })
+
+    expect(remove(true).body).toMatchObject({ functions: ["cart"], cancelledJobs: 2 })
+    expect(waiting()).toEqual(["bank", "pay"])
+  })
+
+  it("fails for a preview too while a node is unreachable", () => {
+    const { ask, deploy, enqueue, network, waiting } = make()
+    deploy({ "cart--next--shop": "2" }, { preview: "next" })
+    enqueue("cart--next--shop")
+    network.isSplit = true
+    const { body } = ask("b", "DELETE", "/system/projects/shop", { preview: "next", cancelJobs: true })
+    expect(JSON.stringify(body)).toContain("may still run on a node that is unreachable")
+    expect(waiting()).toEqual(["bank", "cart", "mail"])
+  })
+
   it("covers the functions that a failed attempt has taken", () => {
     const { network, remove, state, waiting } = make()
     network.isDown = true

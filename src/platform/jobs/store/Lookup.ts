@@ -81,9 +81,8 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
     if (result.record.state === "waiting") onWaiting(result.record.queue)
     const { changed, record } = result
     const copies = yield* repair.secure(id)
-    // A job that has moved does not remember its former holders, so any unreachable node may be one of them.
-    const isUnconfirmed = !record.holders.every((holder) => roster.isReached(holder)) ||
-      (record.term > 0 && (yield* isPartial))
+    // Any unreachable node may have a copy: as a former holder, or because it has accepted the same idempotency key.
+    const isUnconfirmed = !record.holders.every((holder) => roster.isReached(holder)) || (yield* isPartial)
     return { job: JobRecord.toJob(record), changed, copies, isUnconfirmed }
   })
 

@@ -168,6 +168,17 @@ describe("EmbeddedStore in a cluster", () => {
     assert.isTrue(cluster.run("n1", (store) => store.isPartial))
   })
 
+  it("does not confirm the cancellation of a job that a cut-off node has accepted too", () => {
+    const cluster = start(3)
+    cluster.isolate(["n3"])
+    cluster.world.runFor(30_000)
+    for (const id of ["n1", "n3"]) cluster.run(id, (store) => store.enqueue(job("a", Duration.seconds(20))))
+    assert.isTrue(Option.getOrThrow(cluster.run("n1", (store) => store.cancel("a"))).isUnconfirmed)
+
+    cluster.world.runFor(60_000)
+    assert.sameDeepMembers([...cluster.runs], [["a", 1]])
+  })
+
   it("knows that a listing is partial as soon as a node refuses its request", () => {
     const cluster = start(3)
     const isPartial = () => cluster.run("n1", (store) => Effect.andThen(store.list({ limit: 1 }), store.isPartial))
