@@ -2,7 +2,6 @@
  * removal can be repeated. A project's removal is a step in its history, which a rollback undoes. */
 import * as Clock from "effect/Clock"
 import * as Effect from "effect/Effect"
-import * as Number from "effect/Number"
 import type { Manifest } from "../../contract/Manifest.ts"
 import type { Grant } from "../../contract/protocol/Grant.ts"
 import * as ProjectNames from "../../contract/protocol/ProjectNames.ts"
@@ -12,7 +11,6 @@ import * as AdminError from "../api/AdminError.ts"
 import * as Permissions from "../api/Permissions.ts"
 import * as ProgressStream from "../api/ProgressStream.ts"
 import * as ProjectSchemas from "../api/ProjectSchemas.ts"
-import * as FunctionRemoval from "../deploy/FunctionRemoval.ts"
 import { JobStore } from "../jobs/store/JobStore.ts"
 import * as Unreached from "../jobs/Unreached.ts"
 import { Kv } from "../kv/Kv.ts"
@@ -25,6 +23,7 @@ import * as ProjectPages from "../projects/ProjectPages.ts"
 import * as ProjectRecord from "../projects/ProjectRecord.ts"
 import * as Projects from "../projects/Projects.ts"
 import * as ProjectSwitch from "../projects/ProjectSwitch.ts"
+import * as RemovedJobs from "../projects/RemovedJobs.ts"
 import * as VolumePeers from "../volumes/VolumePeers.ts"
 import * as WorkflowGuard from "../workflows/WorkflowGuard.ts"
 import * as KvDataRoutes from "./KvDataRoutes.ts"
@@ -109,27 +108,6 @@ const closeProject = Effect.fnUntraced(function*(record: ProjectRecord.ProjectRe
   return { warnings: [], formerRevision: ProjectRecord.current(record) }
 })
 
-/** Cancels the jobs of the selected functions that are not deployed, and returns their number. */
-const cancelJobsOf = Effect.fnUntraced(function*(isSelected: (name: string) => boolean) {
-  const deployed = new Set<string>((yield* Projects.liveVersions).map(({ name }) => name))
-  const queues = (yield* (yield* JobStore).counts("cluster")).map(({ queue }) => queue)
-    .filter((queue) => isSelected(queue) && !deployed.has(queue))
-  return Number.sumAll(yield* Effect.forEach(queues, FunctionRemoval.cancelJobs))
-})
-
-/** Also covers every function that a rollback can bring back, such as those that an earlier attempt removed. */
-const cancelProjectJobs = Effect.fnUntraced(
-  function*(record: ProjectRecord.ProjectRecord, members: ReadonlyArray<string>) {
-    const names = new Set(members)
-    for (const { before } of yield* ProjectPages.read(record, ProjectPages.usedBy(record))) {
-      if (typeof before !== "string" && ProjectNames.isSame(before.options?.project, record.owner)) {
-        names.add(before.name)
-      }
-    }
-    return yield* cancelJobsOf((name) => names.has(name))
-  }
-)
-
 const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRecord, cancelsJobs: boolean) {
   const { owner } = found
   const members = yield* Projects.membersOf(owner)
@@ -145,9 +123,8 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
     warnings: []
   }
   const isGone = found.isRemoved || ProjectRecord.removedAt(found) !== undefined
-  const cancelsProjectJobs = cancelsJobs && owner.preview === undefined
   if (isGone && functions.length === 0) {
-    return { ...nothing, cancelledJobs: cancelsProjectJobs ? yield* cancelProjectJobs(found, functions) : 0 }
+    return cancelsJobs ? { ...nothing, ...yield* RemovedJobs.settle(owner, functions, true) } : nothing
   }
 
   // A restored preview has no record yet.
@@ -162,8 +139,8 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
     ProjectNames.isSame(ProjectNames.previewOf(name), owner) && !deployed.has(name)
   const absent = owner.preview === undefined ? [] : yield* awaitWriters(members, isOwn)
 
-  const cancelledJobs = yield* cancelsProjectJobs ? cancelProjectJobs(record, functions) : cancelJobsOf(isOwn)
-  warnings.push(...yield* FunctionRemoval.warnOfJobs(functions))
+  const jobs = yield* RemovedJobs.settle(owner, functions, cancelsJobs)
+  warnings.push(...jobs.warnings)
 
   const stored = owner.preview === undefined
     ? []
@@ -189,7 +166,7 @@ const removeLocked = Effect.fnUntraced(function*(found: ProjectRecord.ProjectRec
     removed: true,
     namespaces,
     volumes,
-    cancelledJobs,
+    cancelledJobs: jobs.cancelledJobs,
     ...closed,
     warnings: [...warnings, ...closed.warnings]
   }

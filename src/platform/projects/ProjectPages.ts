@@ -150,6 +150,15 @@ export const sweep = Effect.fnUntraced(function*(record: ProjectRecord) {
 const holds = (name: string, version?: string) => ({ before }: Undo): boolean =>
   typeof before !== "string" && before.name === name && (version ?? before.version) === before.version
 
+/** The versions that the history of any project holds. */
+export const versions = Catalog.use(({ values }) =>
+  Effect.map(
+    values(pageKind),
+    (all) =>
+      all.flatMap(([, { entries }]) => entries.flatMap(({ before }) => typeof before === "string" ? [] : [before]))
+  )
+)
+
 /** Finds the pages of any project that hold a function, or one version of it. */
 export const find = (name: string, version?: string) =>
   Catalog.use(({ values }) =>

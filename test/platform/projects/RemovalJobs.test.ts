@@ -92,6 +92,18 @@ describe("removing a project with its jobs", () => {
     expect(waiting()).toEqual(["bank", "pay"])
   })
 
+  it("only reports those of a name that another project has taken over", () => {
+    const { ask, deploy, enqueue, remove, waiting } = make()
+    deploy({ cart: "1", mail: "1", pay: "1" })
+    deploy({ cart: "1", mail: "1" }, { prune: true })
+    deploy({ pay: "other" }, { project: "blog" })
+    enqueue("pay")
+    ask("b", "DELETE", "/system/projects/blog", {})
+
+    expect(remove(true).body).toMatchObject({ warnings: [expect.stringContaining("shoal remove pay --cancel-jobs")] })
+    expect(waiting()).toEqual(["bank", "pay"])
+  })
+
   it("fails for a preview too while a node is unreachable", () => {
     const { ask, deploy, enqueue, network, waiting } = make()
     deploy({ "cart--next--shop": "2" }, { preview: "next" })

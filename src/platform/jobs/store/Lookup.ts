@@ -81,8 +81,7 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
     if (result.record.state === "waiting") onWaiting(result.record.queue)
     const { changed, record } = result
     const copies = yield* repair.secure(id)
-    // Any unreachable node may have a copy: as a former holder, or because it has accepted the same idempotency key.
-    const isUnconfirmed = !record.holders.every((holder) => roster.isReached(holder)) || (yield* isPartial)
+    const isUnconfirmed = !record.holders.every((holder) => roster.isReached(holder))
     return { job: JobRecord.toJob(record), changed, copies, isUnconfirmed }
   })
 
@@ -95,12 +94,15 @@ export const make = ({ disk, health, onWaiting, peers, repair, replicator, roste
     )
   }
 
-  /** A dead or held job does not run without an operator, wherever its other copies are. */
-  const cancel = (record: Record) =>
-    Effect.map(change(record, "cancel"), (result) => {
-      const couldRun = record.state !== "dead" && !JobRecord.isHeld(record) && result?.job.state === "cancelled"
-      return result && { ...result, isUnconfirmed: couldRun && result.isUnconfirmed }
-    })
+  const cancel = Effect.fnUntraced(function*(record: Record) {
+    const result = yield* change(record, "cancel")
+    if (result === null) return null
+
+    // A holder that has missed the change does not run a dead or held job. But any unreachable node may have a live
+    // copy, as a former holder or because it has accepted the same idempotency key.
+    const isMissed = result.isUnconfirmed === true && record.state !== "dead" && !JobRecord.isHeld(record)
+    return { ...result, isUnconfirmed: result.job.state === "cancelled" && (isMissed || (yield* isPartial)) }
+  })
 
   /** Waits until the existing job is fully replicated before acknowledging a duplicate, because the original request
    * may have failed partway through replication. Returns undefined if the job's steward does not have it. */

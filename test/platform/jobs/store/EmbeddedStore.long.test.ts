@@ -179,6 +179,17 @@ describe("EmbeddedStore in a cluster", () => {
     assert.sameDeepMembers([...cluster.runs], [["a", 1]])
   })
 
+  it.each([false, true])("confirms the cancellation of a dead job unless a node is cut off: %s", (isCutOff) => {
+    const cluster = start(3)
+    const taken = { name: "failing", maxAttempts: 1, retryDelay: () => Effect.succeed(Duration.zero) }
+    cluster.run("n1", (store) => store.enqueue({ ...job("a"), name: "failing" }))
+    cluster.run("n1", (store) => Effect.ignore(Effect.scoped(Effect.andThen(store.take(taken), Effect.fail("boom")))))
+    cluster.isolate(isCutOff ? ["n3"] : [])
+    cluster.world.runFor(30_000)
+    assert.strictEqual(Option.getOrThrow(cluster.run("n1", (store) => store.get("a"))).state, "dead")
+    assert.include(Option.getOrThrow(cluster.run("n1", (store) => store.cancel("a"))), { isUnconfirmed: isCutOff })
+  })
+
   it("knows that a listing is partial as soon as a node refuses its request", () => {
     const cluster = start(3)
     const isPartial = () => cluster.run("n1", (store) => Effect.andThen(store.list({ limit: 1 }), store.isPartial))
