@@ -127,7 +127,7 @@ export const all: ReadonlyArray<Mutant> = [
   jobMutant("restart-forgets-holders", "restart", "once", ["store/EmbeddedStore", " || unheard.size > 0", ""]),
   jobMutant("cancel-always-confirmed", "cancel", "honest", [
     "store/Lookup",
-    "!record.holders.every((holder) => roster.isReached(holder))",
+    "(isMissed || (yield* isPartial))",
     "false"
   ])
 ]
