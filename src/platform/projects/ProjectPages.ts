@@ -151,7 +151,7 @@ const holds = (name: string, version?: string) => ({ before }: Undo): boolean =>
   typeof before !== "string" && before.name === name && (version ?? before.version) === before.version
 
 /** The versions that the history of any project holds. */
-export const versions = Catalog.use(({ values }) =>
+export const versions: Effect.Effect<ReadonlyArray<Manifest.Manifest>, never, Catalog> = Catalog.use(({ values }) =>
   Effect.map(
     values(pageKind),
     (all) =>
